@@ -71,7 +71,7 @@ enum ReplicateError {
     Removal(#[from] lost::RemovalError),
     #[error(
         "the pipeline's files in {} are damaged, or from a newer version; unless that version can run, repeat this \
-         command with `--remove --force`, and then without, which adopts the copy and reloads its tables",
+         command with `--remove --force`, and then with `--adopt` instead, which keeps the copy and reloads its tables",
         .0.display()
     )]
     Damaged(PathBuf),

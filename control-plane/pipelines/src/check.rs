@@ -79,6 +79,8 @@ pub(crate) struct Checker<'a> {
     occupied: Severity,
     /// Whether a new sink may overwrite the copy of a pipeline that was removed.
     may_adopt_released: bool,
+    /// Whether the new source's generated slot is missing. Only a removal drops it, not a loss of Towpath's state.
+    lacks_slot: bool,
     /// The connector and message of each warning that the pipeline has without the requested change.
     known: BTreeSet<(String, String)>,
     /// The columns named like secrets that the pipeline copies without the requested change.
@@ -98,6 +100,7 @@ impl<'a> Checker<'a> {
             stage: Stage::Existing,
             occupied: Severity::Error,
             may_adopt_released: false,
+            lacks_slot: false,
             known: BTreeSet::new(),
             known_secrets: Vec::new(),
         }

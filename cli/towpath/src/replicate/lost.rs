@@ -19,6 +19,12 @@ pub(super) enum RemovalError {
          to drop its replication slot without them"
     )]
     NoSource,
+    #[error(
+        "nothing was removed: the pipeline's files are missing or damaged, and it leaves nothing in a MySQL or MariaDB \
+         source; to keep a later run from overwriting the copy, remove the sink's state, whose name starts with \
+         `_towpath`, from the target"
+    )]
+    NoSlot,
     #[error(transparent)]
     Url(#[from] SourceUrlError),
     #[error("nothing was removed: the source cannot be read")]
@@ -69,8 +75,7 @@ pub(super) fn is_damage(error: &PlanesError) -> bool {
 pub(super) async fn remove_leftovers(copy: &LocalCopy, printer: &mut Printer) -> Result<(), RemovalError> {
     let request = copy.removal_request().ok_or(RemovalError::NoSource)?;
     let Some(search) = LeftoverSearch::from_request(&request)? else {
-        printer.line("A pipeline leaves nothing in a MySQL or MariaDB source");
-        return Ok(());
+        return Err(RemovalError::NoSlot);
     };
 
     let settings = search

@@ -74,8 +74,8 @@ impl Checker<'_> {
 
             let fix = match (is_new, rule.glob.names_table()) {
                 (true, true) => {
-                    "check the spelling and the case; for a column that will be added later, put a \
-                                 wildcard into the table's name, as in 'users*.ssn'"
+                    "check the spelling and the case, or omit the rule if the column was dropped; for a column that will \
+                     be added later, put a wildcard into the table's name, as in 'users*.ssn'"
                         .to_owned()
                 }
                 (_, false) => {

@@ -64,6 +64,12 @@ impl Checker<'_> {
         self.check_columns(pipeline, &mut infos);
         self.report_ordered(&name, &mut infos);
         self.check_slot(&name, &infos);
+        let has_generated_slot =
+            pipeline.source.config.contains_key(SLOT) && !pipeline.source.custom.contains(SLOT);
+        self.lacks_slot = self.stage == Stage::New
+            && has_generated_slot
+            && infos.preparation.is_some()
+            && infos.recommended(SLOT).is_empty();
         if infos.preparation.is_none() && self.report.is_valid() {
             let message = "the tables could not be checked; see the warnings, and try again";
             self.report.error(Finding::new(&name, message));
@@ -98,7 +104,9 @@ impl Checker<'_> {
                 .warning(Finding::new(&sink.name, message).with_code(Code::Adopted));
         }
 
-        if infos.target.is_released && !self.may_adopt_released {
+        // A removal cannot mark a target that is unreachable or unknown, but it always drops the slot.
+        let is_released = infos.target.is_released || (self.lacks_slot && !infos.target.adoptions.is_empty());
+        if is_released && !self.may_adopt_released {
             let message = "the target has the copy that a removed pipeline of this name has left, and applications may \
                            have written to it since, as after a cutover";
             let fix =

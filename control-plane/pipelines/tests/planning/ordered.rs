@@ -131,7 +131,7 @@ fn old_and_new_workers_lead_to_the_same_plan() {
                 }
             });
         cluster.has_old_workers = has_old_workers;
-        cluster.check(json!({"ordered": true, "allow_existing": true}))
+        cluster.check(json!({"ordered": true, "allow_existing": true, "adopt": true}))
     });
 
     assert_eq!(old, new);
@@ -146,18 +146,29 @@ fn old_and_new_workers_lead_to_the_same_plan() {
 
 #[test]
 fn released_copy_is_overwritten_only_with_consent() {
-    for (adopt, code) in [(false, "released"), (true, "adopted")] {
+    for (is_marked, has_slot, adopt, code) in [
+        (true, true, false, "released"),
+        (false, false, false, "released"),
+        (true, false, true, "adopted"),
+        (false, true, false, "adopted"),
+    ] {
+        let preparation = json!({"script": "", "target": {}, "fingerprint": 7, "is_slot_idle": has_slot});
         let cluster = Memory::new()
-            .on(SOURCE, |answer| answer.prepare(""))
-            .on(SINK, |answer| {
+            .on(SOURCE, move |answer| {
+                answer.recommend("slot.name", if has_slot { &["old"] } else { &[] });
+                answer.recommend("copy.ordered", &[&preparation.to_string()]);
+            })
+            .on(SINK, move |answer| {
                 answer.warn("copy.check.fingerprint", "adopts");
-                answer.warn("copy.check.released", "was removed");
+                if is_marked {
+                    answer.warn("copy.check.released", "was removed");
+                }
             });
 
         let plan = cluster.create(json!({"ordered": true, "adopt": adopt}));
         let codes = Vec::from_iter(plan.findings.iter().map(|finding| finding.code.as_str()));
-        assert_eq!(codes, [code]);
-        assert_eq!(cluster.take_steps().is_empty(), !adopt);
+        assert_eq!(codes, [code], "{is_marked} {has_slot} {adopt}");
+        assert_eq!(cluster.take_steps().is_empty(), code == "released");
     }
 }
 

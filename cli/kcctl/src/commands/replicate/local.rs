@@ -54,7 +54,7 @@ pub struct LocalCopyArgs {
     /// or only --from if the files are lost
     #[arg(long, conflicts_with = "dry_run")]
     remove: bool,
-    /// With --remove, remove the files even if the source is unreachable
+    /// With --remove, remove the files even if the source or a target is unreachable
     #[arg(long, requires = "remove")]
     force: bool,
     /// Show the copy's health, lag and tables without starting it, or without NAME, list the copies. Exits with 0 if
@@ -215,7 +215,10 @@ impl LocalCopy {
             };
             let mut resources = delete::delete(session, &request).await?;
             // Resources of these kinds exist only in the data directory.
-            resources.retain(|resource| !["connector", "topic", "offsets"].contains(&resource.kind.as_str()));
+            resources.retain(|resource| {
+                resource.state == "FAILED"
+                    || !["connector", "topic", "offsets"].contains(&resource.kind.as_str())
+            });
             if is_over {
                 self.printer.lines(&delete::lines(&resources, false));
             } else {

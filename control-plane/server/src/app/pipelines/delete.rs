@@ -120,6 +120,7 @@ impl Deletion<'_> {
 
         let kept = join_all(self.members.connectors().map(|name| self.reset_offsets(name))).await;
         self.resources.extend(kept.into_iter().flatten());
+        self.check_failures()?;
         self.delete_connectors().await
     }
 
@@ -318,8 +319,8 @@ impl Deletion<'_> {
         self.resources = resources;
     }
 
-    /// Resets a connector's offsets, and returns them as a kept resource if they remain. Remaining offsets are not a
-    /// failure, because creating a pipeline resets them too.
+    /// Resets a connector's offsets, and returns them as a kept resource if they remain. Creating a pipeline resets them
+    /// too, so they are a failure only if the reset is the one proof that a copy was released.
     async fn reset_offsets(&self, name: &str) -> Option<Resource> {
         const GROUP: &str = "consumer.override.group.id";
         let store = &self.app.node.store;
@@ -331,7 +332,23 @@ impl Deletion<'_> {
         let cause = reset.unwrap_or(Err(ApiError::TimedOut)).err()?;
         let reason = format!("{cause}; `kcctl replicate` resets them if the name is used again");
         // Report nothing for the built-in broker. It cannot delete groups, but they end when the broker does.
-        (!self.is_on_built_in_broker).then(|| Resource::kept(Kind::Offsets, name, reason))
+        if self.is_on_built_in_broker {
+            return None;
+        }
+
+        let is_dropped_slot = |one: &Resource| one.kind == Kind::Slot && one.state == State::Removed;
+        if self.members.is_ordered
+            && name != self.members.source
+            && !self.resources.iter().any(is_dropped_slot)
+        {
+            let removal = "remove the sink's state from the target, or repeating the `replicate` command would delete the \
+                           rows that applications write to the copy";
+            return Some(Resource {
+                state: State::Failed(cause.to_string()),
+                ..Resource::new(Kind::Offsets, name, removal)
+            });
+        }
+        Some(Resource::kept(Kind::Offsets, name, reason))
     }
 
     async fn delete_connectors(&mut self) -> Result<(), ApiError> {

@@ -256,8 +256,11 @@ async fn removal_without_files_drops_only_the_pipelines_idle_slot() {
     .await;
     assert_eq!(source.sql(RESOURCES).await, "mine\n");
 
+    // The removal could not reach the target, so only the missing slot shows it.
+    user.run(&options, 1, "add `--adopt`").await;
+    stop(follow(&user, &format!("{options} --adopt")).await).await;
+
     // A container's new volume is an empty directory.
-    stop(follow(&user, &options).await).await;
     std::fs::remove_dir_all(user.data_dir()).unwrap();
     user.run("--remove", 1, "add `--from`").await;
     std::fs::create_dir(user.data_dir()).unwrap();
@@ -385,4 +388,38 @@ async fn api_needs_its_token_and_returns_no_password() {
     stop(process).await;
     user.run("--remove", 0, "Removed replication slot").await;
     assert!(!user.data_dir().exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removal_of_a_mysql_copy_fails_until_it_can_release_the_target() {
+    let services = Services::require(&[Service::Postgres, Service::MySql])
+        .await
+        .unwrap();
+    let copy = Postgres::create(&services, "unreleased").await;
+    let (name, server) = (&copy.name, services.mysql());
+    let create = format!("CREATE DATABASE {name}; CREATE TABLE {name}.orders (id int PRIMARY KEY)");
+    services.tool(Service::MySql, &["-e", &create]).await.unwrap();
+    let options = format!(
+        "--from mysql://{}:{}@{}:{}/{name} --to {}",
+        server.user,
+        server.password,
+        server.host,
+        server.port,
+        copy.url()
+    );
+    let user = User::new();
+    stop(follow(&user, &options).await).await;
+    let allow = async |is_allowed: bool| {
+        let sql = format!("ALTER DATABASE {name} ALLOW_CONNECTIONS {is_allowed}");
+        services.tool(Service::Postgres, &["-c", &sql]).await.unwrap();
+    };
+
+    allow(false).await;
+    user.run("--remove", 1, "would delete the rows").await;
+    allow(true).await;
+    user.run("--remove", 0, "Removed the pipeline's files").await;
+
+    copy.run("INSERT INTO orders VALUES (1)").await;
+    user.run(&options, 1, "add `--adopt`").await;
+    assert_eq!(copy.sql("TABLE orders").await.trim(), "1");
 }
