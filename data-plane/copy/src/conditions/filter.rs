@@ -60,8 +60,6 @@ pub struct Dialect {
     pub is_null: &'static str,
     /// Turns a quoted date or timestamp column, and a constant of its type, into operands that compare exactly.
     pub exact_times: (ToSql, ToSql),
-    /// Whether the engine's own `IS NULL` can match a zero date.
-    pub has_zero_dates: bool,
     /// Whether the engine's own SQL reads two backslashes in a string as one.
     pub has_backslash_escapes: bool,
 }
@@ -109,6 +107,28 @@ impl Filter {
             tests: rule.comparisons.iter().map(bind).collect(),
             logic: rule.logic.clone(),
         }
+    }
+
+    /// Refuses `IS NULL` on a date or timestamp column for whose position `is_required` is true. MySQL matches the zero
+    /// dates of such a column in some queries and not in others, so the condition has no one right answer.
+    #[must_use]
+    pub fn refusing_zero_dates(mut self, is_required: impl Fn(usize) -> bool) -> Self {
+        let is_ambiguous = |test: &&Test| {
+            let has_date = matches!(test.r#type, OperandType::Date | OperandType::Timestamp);
+            has_date && test.is_null_test() && !test.is_negated && is_required(test.position)
+        };
+        if let Some(Test { name, .. }) = self.tests().iter().find(is_ambiguous) {
+            self.tests = Err(Problem::new(
+                format!(
+                    "its row condition tests the `NOT NULL` column \"{name}\" with `IS NULL`, which matches zero dates \
+                     in only some of the source's queries"
+                ),
+                format!(
+                    "in `{WHERE}`, write `{name} < '0001-01-01'` to select the zero dates, or remove the test"
+                ),
+            ));
+        }
+        self
     }
 
     /// Why the condition does not fit the table, which the source must then withhold.

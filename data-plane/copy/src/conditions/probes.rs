@@ -23,11 +23,6 @@ enum Doubt {
     NoMatch,
     /// A value of this column has one backslash where a constant has two.
     Backslash(String),
-    /// The source's `IS NULL` matches a zero date in this column.
-    ZeroDate {
-        column: String,
-        earliest: &'static str,
-    },
 }
 
 impl Filter {
@@ -53,24 +48,7 @@ impl Test {
     /// Returns the probe for a value that only the source's reading of this test matches, if there can be one.
     fn probe(&self, dialect: &Dialect, from: &str) -> Option<Probe> {
         let column = (dialect.quote_identifier)(&self.name);
-        let (theirs, doubt) = if self.is_null_test() {
-            let earliest = match self.r#type {
-                OperandType::Date | OperandType::Timestamp => "0001-01-01",
-                OperandType::Instant => "0001-01-01 00:00Z",
-                _ => return None,
-            };
-            let doubt = Doubt::ZeroDate {
-                column: self.name.clone(),
-                earliest,
-            };
-            dialect
-                .has_zero_dates
-                .then(|| (format!("{column} IS NULL"), doubt))?
-        } else {
-            let theirs = self.unescaped_sql(dialect, &column)?;
-            (theirs, Doubt::Backslash(self.name.clone()))
-        };
-
+        let theirs = self.unescaped_sql(dialect, &column)?;
         let positive = Self {
             is_negated: false,
             ..self.clone()
@@ -78,7 +56,7 @@ impl Test {
         let ours = positive.sql(dialect);
         Some(Probe {
             sql: format!("SELECT {column} FROM {from} WHERE {theirs} AND NOT ({ours}) LIMIT 1"),
-            doubt,
+            doubt: Doubt::Backslash(self.name.clone()),
         })
     }
 
@@ -111,10 +89,6 @@ impl Probe {
                     value.replace('\'', "''")
                 )
             }
-            Doubt::ZeroDate { column, earliest } => format!(
-                "column \"{column}\" of table \"{table}\" has zero dates, which match `IS NULL` in the source, but not \
-                 in a row condition; to select them, write `{column} < '{earliest}'`, and `>=` for all other dates"
-            ),
         }
     }
 }

@@ -45,7 +45,6 @@ const OWN_SYNTAX: Dialect = Dialect {
     exact_text: str::to_owned,
     is_null: "IS NULL",
     exact_times: (str::to_owned, |time| format!("'{time}'")),
-    has_zero_dates: false,
     has_backslash_escapes: false,
 };
 

@@ -41,7 +41,6 @@ const DIALECT: Dialect = Dialect {
         |column| format!("{column} + 0"),
         |time| time.trim_end_matches("+00").replace(['-', ' ', ':'], ""),
     ),
-    has_zero_dates: true,
     has_backslash_escapes: true,
 };
 
@@ -79,7 +78,9 @@ impl Entry {
         let name = original.unwrap_or(&self.name);
         let conditions =
             conditions.with_collations(&name.name, |column| collation(&self.shape.column(column)?.r#type));
-        view.filter = conditions.filter(&name.namespace, &name.name, operands);
+        let filter = conditions.filter(&name.namespace, &name.name, operands);
+        view.filter =
+            filter.map(|filter| filter.refusing_zero_dates(|at| !self.shape.columns[at].is_nullable));
         view.table.condition = view.filter.as_ref().map_or(0, Filter::id);
 
         let mut mark = self.condition;

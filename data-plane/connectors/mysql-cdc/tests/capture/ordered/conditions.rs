@@ -178,7 +178,7 @@ async fn validation_finds_rows_that_the_server_reads_differently() {
             ("p <> 'live'", Some("no row of table")),
             (r"class = 'App\\Post'", Some(r"write 'App\Post' in the condition")),
             (r"class = 'App\Post'", None),
-            ("d IS NULL OR id = 1", Some("write `d < '0001-01-01'`")),
+            ("d IS NOT NULL", None),
             ("d < '0001-01-01'", None),
             ("s <> '😀'", None),
             ("id > 2", Some("no row of table")),
@@ -200,5 +200,37 @@ async fn validation_finds_rows_that_the_server_reads_differently() {
                 "{flavor:?} {condition}: {found}"
             );
         }
+    }
+}
+
+#[tokio::test]
+async fn null_test_that_could_match_a_zero_date_is_refused() {
+    for flavor in flavors().await {
+        let mut database = Database::create(
+            flavor,
+            "SET sql_mode = ''; CREATE TABLE t (id int PRIMARY KEY, d date NOT NULL, at datetime NOT NULL); \
+             INSERT INTO t VALUES (1, 0, 0), (2, '2026-01-01', '2026-01-01')",
+        )
+        .await;
+        for column in ["d", "at"] {
+            database.set(&[
+                ("copy.ordered", "true"),
+                (WHERE, &format!("t: {column} IS NULL OR id = 9")),
+            ]);
+            let mut results = (plugin(flavor).config_def)().validate(&database.config);
+            let warnings = connector(flavor)
+                .validate_with_warnings(&database.config, &mut results)
+                .await;
+            let found = format!("{results:?} {warnings:?}");
+            assert!(
+                found.contains(&format!("write `{column} < ")),
+                "{flavor:?} {found}"
+            );
+        }
+
+        database.set(&[(WHERE, "t: at < '0001-01-01'")]);
+        let mut follower = Follower::start(&mut database).await;
+        follower.assert_equal(&mut database).await;
+        assert_eq!(follower.replica("t").rows.len(), 1);
     }
 }

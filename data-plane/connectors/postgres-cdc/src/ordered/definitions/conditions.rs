@@ -20,7 +20,6 @@ const DIALECT: Dialect = Dialect {
     // Avoid `IS NULL`, which would also match a composite value whose fields are all null.
     is_null: "IS NOT DISTINCT FROM NULL",
     exact_times: (str::to_owned, quote_literal),
-    has_zero_dates: false,
     has_backslash_escapes: false,
 };
 
