@@ -69,6 +69,7 @@ pub(crate) async fn accept_changes(
     for sink in &mut pipeline.sinks {
         if let Some(old) = stored.get(&sink.name) {
             merge(sink, &old.config, "--sink-config", report);
+            keep_omitted_casts(sink, &old.config, report);
         }
     }
     report.hide_secrets(pipeline);
@@ -116,6 +117,37 @@ fn merge(wanted: &mut Connector, stored: &ConnectorConfig, option: &str, report:
     let given = given.filter(|key| wanted.custom.contains(*key) || is_from_url(key));
     let given: Vec<_> = given.map(str::to_owned).collect();
     wanted.changeable.extend(given);
+}
+
+/// Puts the stored cast rules that the command omits before its own, which therefore take precedence.
+fn keep_omitted_casts(sink: &mut Connector, stored: &ConnectorConfig, report: &mut Report) {
+    let given = sink.config.get(CASTS).unwrap_or_default();
+    let given = split_rules(given);
+    let mut omitted = split_rules(stored.get(CASTS).unwrap_or_default());
+    omitted.retain(|rule| !given.contains(rule));
+    if omitted.is_empty() {
+        return;
+    }
+
+    let message = format!(
+        "{}: the stored rules `{}` still apply, although this command omits them",
+        sink.name,
+        omitted.join(",")
+    );
+    let fix = "to override one, add a `--cast` for the same selector, such as `=keep` or `=park`";
+    let all = [omitted, given].concat().join(",");
+    sink.config.insert(CASTS, all);
+    report.warning(Finding::general(message).with_fix(fix));
+}
+
+/// Splits at the commas outside parentheses, because `decimal(P,S)` has one.
+fn split_rules(list: &str) -> Vec<&str> {
+    let mut is_enclosed = false;
+    let rules = list.split(move |character| {
+        is_enclosed = (is_enclosed || character == '(') && character != ')';
+        character == ',' && !is_enclosed
+    });
+    rules.map(str::trim).filter(|rule| !rule.is_empty()).collect()
 }
 
 fn is_changeable(key: &str) -> bool {

@@ -62,7 +62,7 @@ struct PipelineArgs {
     /// Rename the copies of dropped tables instead of dropping them
     #[arg(long)]
     keep_dropped: bool,
-    /// Hold all tables while one cannot take changes, not only those that share transactions with it
+    /// Make all tables wait while one cannot take changes, not only those that share transactions with it
     #[arg(long)]
     lockstep: bool,
     /// A rule for a type, column or table, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
@@ -127,7 +127,7 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
     let printer = session.printer;
     let format = args.output.format();
     let mut request = request(&args.pipeline)?;
-    apply_libpq_variables(&mut request, Client::Workers)?;
+    apply_libpq_variables(printer, &mut request, Client::Workers)?;
     let strimzi = args
         .strimzi
         .as_deref()
@@ -193,11 +193,21 @@ async fn create(
 }
 
 fn apply_libpq_variables(
+    printer: &Printer,
     request: &mut v1::CreatePipelineRequest,
     client: Client,
 ) -> Result<(), ReplicateError> {
-    for url in std::iter::once(&mut request.source_url).chain(&mut request.target_urls) {
-        *url = libpq::apply_variables(url, client, &crate::config::variable)?;
+    let targets = request.target_urls.iter_mut().map(|url| ("--to", url));
+    for (flag, url) in std::iter::once(("--from", &mut request.source_url)).chain(targets) {
+        let applied = libpq::apply_variables(url, client, &crate::config::variable)?;
+        let added = Vec::from_iter(applied.split(['?', '&']).filter(|part| !url.contains(part)));
+        if !added.is_empty() {
+            printer.status(&format!(
+                "Using `{}` for `{flag}`, as psql would",
+                added.join("&")
+            ));
+        }
+        *url = applied;
     }
     Ok(())
 }

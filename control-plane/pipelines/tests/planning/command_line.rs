@@ -120,3 +120,25 @@ fn new_target_address_moves_the_sink_only_if_it_has_the_sinks_copy() {
         "jdbc:postgresql://second:5432/copy"
     );
 }
+
+#[test]
+fn omitted_casts_are_kept_before_the_commands_own() {
+    let cluster = pipeline(json!({"casts": ["t.a=decimal(9,2)", "t.b=text"]}));
+
+    for (casts, expected) in [
+        (json!([]), "t.a=decimal(9,2),t.b=text"),
+        (
+            json!(["t.b=keep", "t.c=decimal(9,2)"]),
+            "t.a=decimal(9,2),t.b=text,t.b=keep,t.c=decimal(9,2)",
+        ),
+        (
+            json!(["t.b=text"]),
+            "t.a=decimal(9,2),t.b=keep,t.c=decimal(9,2),t.b=text",
+        ),
+    ] {
+        let plan = cluster.create(json!({"ordered": true, "casts": casts}));
+
+        assert_valid(&plan, &["still apply"]);
+        assert_eq!(cluster.config(SINK)["copy.casts"], expected);
+    }
+}

@@ -54,7 +54,9 @@ pub(super) fn summary(pipeline: &Pipeline, reason: &PipelineFinding) -> String {
         UNAVAILABLE => format!("{end} is unavailable, or rejects the login"),
         FAILED => format!("an error has stopped the work on {end}"),
         "incomplete-copy" => "a table is parked, or some changes cannot be copied".to_owned(),
-        "needs-backfill" | "records-lost" => "tables are stale until they are reloaded".to_owned(),
+        "needs-backfill" | "records-lost" => {
+            "tables are waiting for a reload, or for another table".to_owned()
+        }
         "retained-log" => format!("much unread log is retained for {end}"),
         "no-progress" => format!("{end} makes no progress"),
         _ => format!("{end} has a problem"),

@@ -395,7 +395,7 @@ fn local_request(
         }
     }
 
-    apply_libpq_variables(&mut request, Client::ThisProcess)?;
+    apply_libpq_variables(printer, &mut request, Client::ThisProcess)?;
     if !args.remove {
         add_passwords(printer, &mut request, |_| true);
     }
