@@ -199,7 +199,7 @@ impl Cluster {
         // Recreate an index that would not store its vectors, because that setting cannot be changed later.
         if let Some(key) = vectors::omitting_setting(self, index, &definition["mappings"]).await? {
             self.delete(index).await?;
-            vectors::disable(&mut body["settings"], key);
+            body["settings"] = vectors::disable(&body["settings"], key);
             definition = self.create(index, &body, alias).await?;
         }
         Ok((definition, aliases))

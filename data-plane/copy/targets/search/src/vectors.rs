@@ -4,7 +4,7 @@
 use serde_json::Value as Json;
 use towpath_connect::Result;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Object};
 use crate::state::Index;
 
 /// The reason for reloading an index that an earlier release has created without the setting.
@@ -17,6 +17,8 @@ const SETTINGS: [&str; 2] = [
     "index.mapping.exclude_source_vectors",
     "index.knn.derived_source.enabled",
 ];
+/// Enables OpenSearch's vector search, without which it does not remove vectors.
+const KNN: &str = "index.knn";
 
 /// Returns the setting by which an index with these mappings omits vectors, if it does.
 pub(crate) async fn omitting_setting(
@@ -59,14 +61,25 @@ pub(crate) async fn are_omitted(cluster: &Cluster, index: &Index) -> Result<bool
     Ok(setting.is_some())
 }
 
-/// Sets the dotted `key` to false in nested `settings`, where it replaces any value of a template.
-pub(crate) fn disable(settings: &mut Json, key: &str) {
-    let setting = key
-        .split('.')
-        .try_fold(&mut *settings, |parent, name| parent.get_mut(name));
-    match setting {
-        Some(setting) => *setting = false.into(),
-        None => settings[key] = false.into(),
+/// Returns a template's nested `settings` with dotted keys, and with the setting `key` turned off.
+pub(crate) fn disable(settings: &Json, key: &str) -> Json {
+    let mut flat = Object::new();
+    flatten(settings, "", &mut flat);
+    flat.insert(key.to_owned(), false.into());
+    // OpenSearch rejects its setting unless the same request has this one, even if a template supplies it.
+    if key.starts_with(KNN) {
+        flat.entry(KNN).or_insert(true.into());
+    }
+    flat.into()
+}
+
+fn flatten(settings: &Json, prefix: &str, flat: &mut Object) {
+    for (name, value) in settings.as_object().into_iter().flatten() {
+        if value.is_object() {
+            flatten(value, &format!("{prefix}{name}."), flat);
+        } else {
+            flat.insert(format!("{prefix}{name}"), value.clone());
+        }
     }
 }
 
@@ -76,4 +89,21 @@ fn has_vectors(mapping: &Json) -> bool {
         .as_str()
         .is_some_and(|kind| VECTOR_TYPES.contains(&kind))
         || fields.any(|(_, field)| has_vectors(field))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn request_for_opensearch_has_both_settings_once() {
+        let expected = json!({ "index.knn": true, "index.knn.derived_source.enabled": false });
+        // OpenSearch nests settings in this way, because `knn` has a value of its own.
+        let template = json!({ "index": { "knn": true, "knn.derived_source": { "enabled": "true" } } });
+        for settings in [Json::Null, template] {
+            assert_eq!(disable(&settings, SETTINGS[1]), expected);
+        }
+    }
 }
