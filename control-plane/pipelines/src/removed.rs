@@ -1,15 +1,13 @@
-//! Tells the user that a removed table's documents stay searchable, and how to delete them.
+//! Tells the user that a removed table's documents stay searchable, and how to delete them. That concerns only
+//! a topic per table, because an ordered copy removes the aliases itself.
 
 use towpath_rest::shell_word;
-use towpath_types::{ConnectorConfig, copy};
+use towpath_types::ConnectorConfig;
 
 use crate::endpoint::Engine;
 use crate::pipeline::Pipeline;
 use crate::report::{Code, Finding, Report, listed};
-use crate::searchable;
-use crate::shaping::RuleKind;
 use crate::tables::Table;
-use crate::targets::INDEX_PREFIX;
 
 /// Returns the tables that the checked source no longer has.
 pub(crate) fn tables<'a>(before: &'a [Table], report: &Report) -> Vec<&'a Table> {
@@ -25,27 +23,15 @@ pub(crate) fn warn_of_documents(pipeline: &Pipeline, before: &[Table], report: &
         .iter()
         .filter(|sink| is_search(&sink.config))
         .collect();
-    if sinks.is_empty() || !report.is_valid() {
+    let removed = tables(before, report);
+    if pipeline.is_ordered() || removed.is_empty() || !report.is_valid() {
         return;
     }
 
     for sink in sinks {
-        let mut removed = tables(before, report);
-        removed.retain(|table| searchable::keeps_index(&sink.config, table));
-        if removed.is_empty() {
-            continue;
-        }
-
         let names = listed(&Vec::from_iter(removed.iter().map(ToString::to_string)));
-        let index = |table: &&Table| {
-            if pipeline.is_ordered() {
-                alias(&sink.config, table)
-            } else {
-                pipeline.target_of(table)
-            }
-        };
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-        let indexes: Option<Vec<_>> = removed.iter().map(index).collect();
+        let indexes: Option<Vec<_>> = removed.iter().map(|table| pipeline.target_of(table)).collect();
         let indexes = indexes.filter(|names| names.concat().chars().all(is_plain));
 
         // Omit a URL with a login, which only a handwritten configuration has.
@@ -59,24 +45,4 @@ pub(crate) fn warn_of_documents(pipeline: &Pipeline, before: &[Table], report: &
         let fix = format!("to delete them, run `curl -X POST {}`", shell_word(&url));
         report.warning(finding.with_code(Code::StillSearchable).with_fix(fix));
     }
-}
-
-/// The alias of a table in an ordered copy. `None` if a cast rule may have renamed the table.
-fn alias(sink: &ConnectorConfig, table: &Table) -> Option<String> {
-    if sink
-        .get(copy::CASTS)
-        .is_some_and(|casts| casts.contains("rename-table"))
-    {
-        return None;
-    }
-
-    let own = Some(table.schema.as_str()).filter(|own| Some(*own) != sink.get(copy::DEFAULT_SCHEMA));
-    let schema = RuleKind::target_schema(sink, &table.schema).or(own);
-    let schema = schema.map(|schema| format!("{schema}.")).unwrap_or_default();
-    let alias = format!(
-        "{}{schema}{}",
-        sink.get(INDEX_PREFIX).unwrap_or_default(),
-        table.name
-    );
-    Some(alias.to_lowercase().trim_start_matches(['_', '-']).to_owned())
 }

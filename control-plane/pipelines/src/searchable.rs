@@ -95,7 +95,7 @@ fn keep_searchable(sink: &mut Connector, old: Option<&ConnectorConfig>) {
 }
 
 /// Whether a sink keeps the index of a table that no rule names.
-pub(crate) fn keeps_index(sink: &ConnectorConfig, table: &Table) -> bool {
+fn keeps_index(sink: &ConnectorConfig, table: &Table) -> bool {
     let names = [entry(&[&table.schema, &table.name]), entry(&[&table.name])];
     let mut listed = sink.get(SEARCHABLE).unwrap_or_default().split(',');
     !copy::is_enabled(sink.get(EMBED_ONLY)) || listed.any(|one| names.iter().any(|name| name == one.trim()))

@@ -122,12 +122,6 @@ impl RuleKind {
             && old.iter().all(|entry| self.is_rule(entry) || new.contains(entry))
     }
 
-    /// Returns the schema into which a sink puts the tables of `schema`, if a rule renames it.
-    pub(crate) fn target_schema<'a>(sink: &'a ConnectorConfig, schema: &str) -> Option<&'a str> {
-        let mut rules = Self::TargetSchema.rules(sink).into_iter();
-        rules.find_map(|rule| rule.strip_prefix(schema)?.strip_prefix(RENAME_SCHEMA))
-    }
-
     /// Whether an entry of the setting is a rule of this kind. Target schemas share their setting with the other cast
     /// rules.
     fn is_rule(self, entry: &str) -> bool {

@@ -409,18 +409,13 @@ fn other_pipelines_keep_all_tables() {
 }
 
 #[test]
-fn removed_table_gets_the_command_that_deletes_its_documents() {
-    for (schemas, index) in [
-        (vec![], "shop-secrets"),
-        (vec!["public=blog"], "shop-blog.secrets"),
-    ] {
-        let cluster = cluster_without_secrets().with_pipeline(search(json!({"target_schemas": schemas})));
-        let command = format!("curl -X POST 'http://es:9200/{index}/_delete_by_query");
-        assert_valid(
-            &cluster.change(json!({"remove_tables": ["secrets"]})),
-            &[&command],
-        );
-    }
+fn removed_table_gets_the_command_that_deletes_its_documents_unless_the_copy_is_ordered() {
+    let removal = json!({"remove_tables": ["secrets"]});
+    let topics = cluster_without_secrets().with_pipeline(json!({"target_urls": [INDEXES]}));
+    assert_valid(&topics.change(removal.clone()), &["secrets/_delete_by_query"]);
+
+    let ordered = cluster_without_secrets().with_pipeline(search(json!({})));
+    assert_eq!(findings(&ordered.change(removal)), "");
 }
 
 proptest! {

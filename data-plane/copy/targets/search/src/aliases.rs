@@ -48,7 +48,8 @@ async fn apply_switches(cluster: &Cluster, state: &State) -> Result<(), Connecto
                 continue;
             }
             refresh(&cluster.admin, &new.name).await?;
-            hidden.extend(new.is_hidden.then_some(&new.name));
+            let is_hidden = new.is_hidden || state.withdrawn_aliases(&new.name).is_some();
+            hidden.extend(is_hidden.then_some(&new.name));
             changes.extend(plan_takeover(cluster, new, &mut after).await?);
         }
         plan_switch(cluster, state, switch, &mut after);
@@ -86,10 +87,11 @@ async fn plan_takeover(
 /// Updates `indexes` so that the new index has the table's alias and all aliases of the indexes it replaces.
 fn plan_switch(cluster: &Cluster, state: &State, Switch { old, new }: &Switch, indexes: &mut Aliases) {
     let mut aliases = serde_json::Map::new();
-    if let Some(old) = old
-        && let Some(found) = indexes.get_mut(&old.name)
-    {
-        aliases.append(found);
+    if let Some(old) = old {
+        aliases.extend(state.withdrawn_aliases(&old.name).cloned().unwrap_or_default());
+        if let Some(found) = indexes.get_mut(&old.name) {
+            aliases.append(found);
+        }
         aliases.remove(&old.alias);
     }
 

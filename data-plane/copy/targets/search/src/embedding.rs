@@ -22,7 +22,7 @@ use std::sync::Arc;
 use serde_json::{Value as Json, json};
 use towpath_connect::ConnectorError;
 use towpath_copy::messages::{StagingPhase, Table};
-use towpath_copy::sink::{Checkpoint, Mark, Place, Role, Stored, TableCopy};
+use towpath_copy::sink::{Checkpoint, Mark, Place, Role, TableCopy};
 use towpath_search_client::scroll::{Hit, Scroll};
 
 pub(crate) use self::changes::Changes;
@@ -117,22 +117,14 @@ impl Roots {
         state: &mut State,
         writer: &mut Writer,
         checkpoint: &Checkpoint,
+        changed: &[TableCopy],
     ) -> Result<()> {
         if self.0.is_empty() && cluster.names.embed_rules.is_empty() {
             return Ok(());
         }
 
-        let changed = Stored {
-            stream: checkpoint.stream.clone(),
-            tables: checkpoint
-                .tables
-                .iter()
-                .map(|table| table.state.clone())
-                .collect(),
-            ..Stored::default()
-        };
         let mut roots = self.clone();
-        roots.update(&changed.decode()?.tables, state);
+        roots.update(changed, state);
         roots
             .0
             .retain(|mark, _| !checkpoint.removed.contains(&mark.number));

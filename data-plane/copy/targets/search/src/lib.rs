@@ -22,6 +22,7 @@ mod templates;
 mod validation;
 mod vectors;
 mod verify;
+mod withdrawals;
 mod writer;
 
 use std::collections::HashSet;
@@ -35,8 +36,8 @@ use towpath_connect::{ConfigMap, ConfigWarning, ConnectorError, TopicPartition};
 use towpath_copy::keys::EMBED_ONLY;
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{
-    Action, Atomicity, FaultKind, Found, Inspection, Lookup, Mark, Page, Pages, Place, ProgressReporter,
-    Role, Stored, TableFault, Target, TargetError, TargetPlugin,
+    Action, Atomicity, Checkpoint, FaultKind, Found, Inspection, Lookup, Mark, Page, Pages, Place,
+    ProgressReporter, Role, Stored, TableCopy, TableFault, Target, TargetError, TargetPlugin,
 };
 use towpath_copy::translation::Dialect;
 use towpath_copy::verify::TargetReader;
@@ -47,6 +48,7 @@ use self::errors::{ForTable, Result, diverged};
 use self::journal::JournalWriter;
 use self::state::State;
 use self::templates::TemplateWatch;
+use self::withdrawals::Withdrawals;
 use self::writer::Writer;
 
 /// The configuration key for the start of all index and alias names.
@@ -74,6 +76,7 @@ struct Session {
     roots: Roots,
     journal: JournalWriter,
     templates: TemplateWatch,
+    withdrawals: Withdrawals,
 }
 
 #[async_trait]
@@ -117,6 +120,7 @@ impl Target for SearchTarget {
             roots: Roots::default(),
             journal: JournalWriter::default(),
             templates: TemplateWatch::default(),
+            withdrawals: Withdrawals::default(),
         };
         aliases::switch_aliases(&self.cluster, &mut session.state).await?;
         session.state.apply_trims().await?;
@@ -124,6 +128,7 @@ impl Target for SearchTarget {
         // Ignore a state that cannot be decoded, because the caller reports it.
         if let Ok(decoded) = stored.decode() {
             session.roots.update(&decoded.tables, &session.state);
+            session.withdrawals.plan(&decoded.tables);
         }
         self.session = Some(session);
         Ok(stored)
@@ -173,9 +178,12 @@ impl Target for SearchTarget {
             state,
             writer,
             templates,
+            withdrawals,
             ..
         } = self.session()?;
+        let rejection = withdrawals.apply(cluster, state).await?;
         let mut inspection = inspection::inspect(cluster, state, writer, tables).await?;
+        inspection.findings.extend(rejection);
         inspection
             .findings
             .extend(templates.inspect(cluster, state, tables).await);
@@ -231,6 +239,7 @@ impl Session {
             writer,
             roots,
             journal,
+            withdrawals,
             ..
         } = self;
 
@@ -275,10 +284,16 @@ impl Session {
             Action::Append(pages) => journal.append(cluster, state, pages).await?,
             Action::Trim(pages) => state.trim(pages.as_ref()),
             Action::Commit(checkpoint) => {
-                Box::pin(roots.update_documents(cluster, state, writer, checkpoint)).await?;
+                let changed = changed_tables(checkpoint)?;
+                Box::pin(roots.update_documents(cluster, state, writer, checkpoint, &changed)).await?;
                 state.commit(checkpoint).await?;
                 aliases::switch_aliases(cluster, state).await?;
                 state.apply_trims().await?;
+                if !changed.is_empty() {
+                    withdrawals.plan(&changed);
+                    // The next inspection reports a rejected step.
+                    withdrawals.apply(cluster, state).await?;
+                }
             }
             Action::Rollback => self.roll_back().await?,
         }
@@ -336,4 +351,13 @@ impl Session {
         }
         Ok(())
     }
+}
+
+fn changed_tables(checkpoint: &Checkpoint) -> Result<Vec<TableCopy>> {
+    let changed = Stored {
+        stream: checkpoint.stream.clone(),
+        tables: Vec::from_iter(checkpoint.tables.iter().map(|table| table.state.clone())),
+        ..Stored::default()
+    };
+    Ok(changed.decode()?.tables)
 }

@@ -111,6 +111,9 @@ struct Head {
     /// See [`State::unconfirmed`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     unconfirmed: BTreeMap<String, BTreeSet<String>>,
+    /// See [`State::withdrawn_aliases`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    withdrawn: BTreeMap<String, Object>,
 }
 
 #[derive(Deserialize)]
@@ -332,12 +335,30 @@ impl State {
         self.head.unconfirmed.remove(index);
     }
 
+    /// The aliases that an index had before it was [withdrawn](crate::withdrawals).
+    pub(crate) fn withdrawn_aliases(&self, index: &str) -> Option<&Object> {
+        self.head.withdrawn.get(index)
+    }
+
+    pub(crate) async fn set_withdrawn(&mut self, index: &str, aliases: Option<Object>) -> Result<()> {
+        self.head.withdrawn.remove(index);
+        self.head
+            .withdrawn
+            .extend(aliases.map(|aliases| (index.to_owned(), aliases)));
+        self.save().await
+    }
+
     pub(crate) fn switches(&self) -> &[Switch] {
         &self.head.switches
     }
 
     pub(crate) async fn clear_switches(&mut self) -> Result<()> {
-        self.head.switches.clear();
+        for old in take(&mut self.head.switches)
+            .into_iter()
+            .filter_map(|switch| switch.old)
+        {
+            self.head.withdrawn.remove(&old.name);
+        }
         self.save().await
     }
 

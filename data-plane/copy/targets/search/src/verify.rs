@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, object};
 use crate::documents::{DIGESTS, Fields};
 use crate::embedding::audit::Audit;
 use crate::names::{alias_of, field_name};
-use crate::state::State;
+use crate::state::{Index, State};
 
 struct Reader {
     cluster: Arc<Cluster>,
@@ -30,6 +30,8 @@ struct Reader {
     joined: BTreeMap<u64, TableCopy>,
     /// The name of each hidden table's index, by the table's name, as of the last `begin`.
     private_indexes: BTreeMap<String, String>,
+    /// The same for the [withdrawn](crate::withdrawals) indexes.
+    withdrawn_indexes: BTreeMap<String, String>,
 }
 
 struct Scan {
@@ -49,6 +51,7 @@ pub(crate) fn open(config: &ConfigMap) -> Result<Box<dyn TargetReader>> {
         audit: None,
         joined: BTreeMap::new(),
         private_indexes: BTreeMap::new(),
+        withdrawn_indexes: BTreeMap::new(),
     }))
 }
 
@@ -57,7 +60,9 @@ impl Reader {
     fn location<'a>(&'a self, table: &'a Table) -> &'a str {
         let alias = alias_of(table);
         let private = self.private_indexes.get(alias).filter(|_| table.is_hidden);
-        private.map_or(alias, String::as_str)
+        private
+            .or(self.withdrawn_indexes.get(alias))
+            .map_or(alias, String::as_str)
     }
 
     /// The target's definition of a table that embeds rows or is embedded.
@@ -143,10 +148,10 @@ impl TargetReader for Reader {
                 role: Role::Visible,
             })
         });
-        self.private_indexes = indexes
-            .filter(|index| index.is_private)
-            .map(|index| (index.alias.clone(), index.name.clone()))
-            .collect();
+        let names = |index: &Index| (index.alias.clone(), index.name.clone());
+        let is_withdrawn = |index: &&Index| state.withdrawn_aliases(&index.name).is_some();
+        self.withdrawn_indexes = indexes.clone().filter(is_withdrawn).map(names).collect();
+        self.private_indexes = indexes.filter(|index| index.is_private).map(names).collect();
 
         let joined = tables
             .into_iter()

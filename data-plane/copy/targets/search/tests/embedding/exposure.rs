@@ -1,4 +1,4 @@
-//! What searches can find, with `copy.embed.only` and while a table is parked.
+//! What searches can find, with `copy.embed.only`, after a table is removed, and while a table is parked.
 
 use serde_json::json;
 
@@ -21,10 +21,7 @@ async fn turning_the_selection_on_removes_what_was_exposed() {
         blog.embed(AUTHOR).await;
         blog.release("old").await;
         let article = "1 1 {name:Ann}";
-        assert_eq!(
-            blog.documents("open").await,
-            [article, "1 Ann hash", "former", "secret"]
-        );
+        assert_eq!(blog.documents("open").await, [article, "1 Ann hash", "secret"]);
 
         blog.restart_with(ONLY, "true").await;
         assert_eq!(blog.documents("open").await, [article]);
@@ -44,6 +41,40 @@ async fn turning_the_selection_on_removes_what_was_exposed() {
             blog.documents("open").await,
             ["1 1 {seen:other}", "1 Bo other", "second", "secret"]
         );
+        blog.remove().await;
+    }
+}
+
+#[tokio::test]
+async fn a_removed_table_is_not_searchable_until_it_returns() {
+    for url in [opensearch().await, elasticsearch().await] {
+        let mut blog = with_author(&url, "removed");
+        blog.settle().await;
+        let index = blog.hits("authors", "/_index").await;
+        let path = format!("/{}/_alias/{}people", index[0].as_str().unwrap(), blog.prefix);
+        blog.request("PUT", &path, None).await;
+
+        // A blocked index is reported, and withdrawn once the block is gone.
+        let block = |is_set: bool| Some(json!({ "index.blocks.read_only": is_set }));
+        blog.request("PUT", "authors/_settings", block(true)).await;
+        blog.release("authors").await;
+        blog.embed("").await;
+        blog.request("PUT", "authors/_settings", block(false)).await;
+        assert!(blog.notices.contains("stays searchable"), "{}", blog.notices);
+
+        blog.embed("").await;
+        assert_eq!(blog.notices, "");
+        assert_eq!(blog.documents("open").await, ["1 1"]);
+        assert_eq!(blog.documents("all").await, ["1 1", "1 Ann null"]);
+
+        blog.alter("authors", |_, rows| rows.push("2,Bo,".to_owned()))
+            .await;
+        for alias in ["authors", "people"] {
+            assert_eq!(blog.hits(alias, "/_source/name").await, json!(["Ann", "Bo"]));
+        }
+
+        blog.release("articles").await;
+        assert_eq!(blog.documents("open").await, ["1 Ann null", "2 Bo null"]);
         blog.remove().await;
     }
 }

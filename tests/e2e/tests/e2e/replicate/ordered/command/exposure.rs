@@ -213,18 +213,17 @@ async fn search_gets_only_what_its_rules_name_even_if_they_are_forgotten() {
     await_documents("hidden-code", "no such text").await;
     assert!(process.terminate(TIMEOUT).await.unwrap().success());
 
-    let output = user
-        .run(
-            &format!("{ends} --exclude-tables resets --once"),
-            0,
-            "omitted public.resets",
-        )
-        .await;
-    let url = output
-        .split('\'')
-        .find(|text| text.contains("_delete_by_query"))
+    let removal = format!("{ends} --exclude-tables resets --once");
+    user.run(&removal, 0, "omitted public.resets").await;
+    let url = format!("{}/{}-*/_search?size=100", services.opensearch_url(), source.name);
+    let found = towpath_testkit::http::get(url)
+        .await
+        .unwrap()
+        .text()
+        .await
         .unwrap();
-    let response = towpath_testkit::http::client().post(url).send().await.unwrap();
-    assert!(response.status().is_success(), "{response:?}");
-    await_documents("Bridges", "hidden-code").await;
+    assert!(
+        found.contains("Bridges") && !found.contains("hidden-code"),
+        "{found}"
+    );
 }
