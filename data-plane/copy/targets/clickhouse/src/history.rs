@@ -318,7 +318,7 @@ impl Session {
     }
 }
 
-fn comment_prefix(client: &Client) -> String {
+pub(crate) fn comment_prefix(client: &Client) -> String {
     format!(
         "History kept by Towpath in {}.",
         identifier(&client.storage_database)

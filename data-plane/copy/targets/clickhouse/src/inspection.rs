@@ -69,6 +69,7 @@ impl Session {
         }
 
         findings.extend(self.query_views(&visible, &catalog).await?);
+        findings.extend(self.find_truncating_views(&visible, &catalog).await?);
         findings.extend(self.find_stranded_views(&visible, &catalog));
         findings.extend(self.find_hidden_histories(tables, &catalog, &columns));
         findings.extend(self.drop_unused(&catalog).await?);

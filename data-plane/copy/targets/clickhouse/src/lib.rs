@@ -34,6 +34,7 @@ mod state;
 mod storage;
 mod switches;
 mod tables;
+mod user_views;
 mod validation;
 mod values;
 mod verify;

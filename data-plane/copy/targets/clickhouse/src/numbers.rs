@@ -24,7 +24,7 @@ pub(crate) const CHECKED_PRECISION: u8 = 18;
 pub(crate) const MEDIUM_PRECISION: u8 = 38;
 /// The scale of an unconstrained decimal: the least at which ClickHouse refuses a product of three, which would
 /// overflow at small values.
-const DEFAULT_SCALE: u8 = 26;
+pub(crate) const DEFAULT_SCALE: u8 = 26;
 /// The digits that an unconstrained decimal may have before the point. With more, a product of two could overflow.
 const DEFAULT_WHOLE: u8 = MAX_PRECISION / 2 - DEFAULT_SCALE;
 /// The digits that a product should have before the point. An `Int64` has as many, and overflows silently too.
@@ -204,7 +204,7 @@ async fn count_stored_digits(
 /// Advises a cast for each column of a storage whose values reach a limit of its type.
 pub(crate) async fn advice(client: &Client, storage: &Storage) -> Result<Option<Finding>, RequestError> {
     let may_reach_limit =
-        |field: &&Field| Limit::find(field.shown_type(), field.max_whole_digits().into()).is_some();
+        |field: &&Field| Limit::find(storage.shown_type(field), field.max_whole_digits().into()).is_some();
     let fields: Vec<_> = storage.fields.iter().filter(may_reach_limit).collect();
     if fields.is_empty() {
         return Ok(None);
@@ -216,7 +216,7 @@ pub(crate) async fn advice(client: &Client, storage: &Storage) -> Result<Option<
     for (field, [whole, scale]) in fields.into_iter().zip(found) {
         // A column without values has nothing to base advice on, and whole numbers in a key are IDs, not factors.
         let is_factor = whole > 0 && (scale > 0 || !storage.key.contains(&field.id));
-        if let Some(limit) = Limit::find(field.shown_type(), whole).filter(|_| is_factor) {
+        if let Some(limit) = Limit::find(storage.shown_type(field), whole).filter(|_| is_factor) {
             let cast = match fitting_digits(whole, scale) {
                 Some((precision, scale)) => format!("decimal({precision},{scale})"),
                 None => "float".to_owned(),
@@ -232,7 +232,7 @@ pub(crate) async fn advice(client: &Client, storage: &Storage) -> Result<Option<
             casts.len(),
             storage.view,
             field.alias,
-            field.shown_type(),
+            storage.shown_type(field),
             limit.describe()
         );
         let fix = format!(

@@ -2,7 +2,11 @@
 //!
 //! ClickHouse checks no product of decimals with over 18 digits, and a product has the places of all its factors. A view
 //! therefore shows each such decimal with 76 digits. If a column is stored with many places, as an unconstrained
-//! `numeric` is, the view shows only the places that its values need. The storage's types never change.
+//! `numeric` is, the view shows 10 places while they suffice. The storage's types never change.
+//!
+//! Once a value needs more, the view shows all such columns of the table with 26 places, so that ClickHouse refuses a
+//! product of three. With a scale in between, or a mix of scales, that product would overflow at small values.
+//! `coalesce`, `CASE` and `/` also fail on a mix.
 //!
 //! A cast hides a column of the sorting key from the primary index. The view therefore widens such a column by adding a
 //! zero, which the index understands. If the view drops places, a `minmax` index on the cast finds the rows instead.
@@ -23,7 +27,7 @@ use crate::catalog::{Catalog, Columns};
 use crate::client::Client;
 use crate::errors::{RequestError, Result};
 use crate::history;
-use crate::numbers::{CHECKED_PRECISION, MAX_PRECISION, MEDIUM_PRECISION};
+use crate::numbers::{CHECKED_PRECISION, DEFAULT_SCALE, MAX_PRECISION, MEDIUM_PRECISION};
 use crate::session::Session;
 use crate::sql::list;
 use crate::storage::{Field, Storage, index_name};
@@ -32,9 +36,7 @@ use crate::values::{ColumnType, Scalar};
 /// The largest scale that a view shows regardless of the values.
 const MAX_FIXED_SCALE: u8 = 18;
 /// The fewest places that remain of a larger scale. A quotient has only the places of its dividend.
-const MIN_SHOWN_SCALE: u8 = 10;
-/// With more places, a product of three overflows at small values. The stored scale makes the server refuse it instead.
-const MAX_REDUCED_SCALE: u8 = 20;
+pub(crate) const MIN_SHOWN_SCALE: u8 = 10;
 /// How long the stream waits while the values of one table are measured.
 const MEASURE_SECONDS: u32 = 60;
 
@@ -54,11 +56,11 @@ impl Digits {
     /// scale for all values.
     pub(crate) fn new(stored: Scalar, whole: usize, places: usize) -> Option<Self> {
         let scale = reducible_scale(stored)?;
-        let needed = u8::try_from(places)
-            .ok()
-            .filter(|places| *places <= MAX_REDUCED_SCALE);
+        let needed = [MIN_SHOWN_SCALE, DEFAULT_SCALE]
+            .into_iter()
+            .find(|level| places <= usize::from(*level));
         Some(Self {
-            scale: needed.map_or(scale, |places| places.clamp(MIN_SHOWN_SCALE, scale)),
+            scale: needed.map_or(scale, |level| level.min(scale)),
             is_large: whole + usize::from(scale) > usize::from(MEDIUM_PRECISION),
         })
     }
@@ -101,18 +103,22 @@ pub(crate) fn shown_type(stored: Scalar, digits: Option<Digits>) -> Scalar {
 
 /// Whether a view can show a column of the `stored` type as `shown`.
 pub(crate) fn can_show(stored: Scalar, shown: &str) -> bool {
-    let reduced = (0..=usize::from(MAX_REDUCED_SCALE)).map(|places| Digits::new(stored, 0, places));
-    let types = reduced.chain([None]).map(|digits| shown_type(stored, digits));
+    let reduced = [MIN_SHOWN_SCALE, DEFAULT_SCALE].map(|scale| {
+        reducible_scale(stored).map(|_| Digits {
+            scale,
+            is_large: false,
+        })
+    });
+    let types = reduced
+        .into_iter()
+        .chain([None])
+        .map(|digits| shown_type(stored, digits));
     types
         .chain([stored])
         .any(|scalar| shown == scalar.to_string() || shown == scalar.nullable().to_string())
 }
 
 impl Field {
-    pub(crate) fn shown_type(&self) -> Scalar {
-        shown_type(self.data_type.scalar, self.digits)
-    }
-
     /// Returns the most digits that a stored value can have before the point.
     pub(crate) fn max_whole_digits(&self) -> u8 {
         match (self.data_type.scalar, self.digits) {
@@ -123,15 +129,45 @@ impl Field {
             _ => 0,
         }
     }
-
-    /// Whether the view shows fewer places than the storage has.
-    fn is_reduced(&self) -> bool {
-        let scales = self.digits.zip(reducible_scale(self.data_type.scalar));
-        scales.is_some_and(|(digits, stored)| digits.scale < stored)
-    }
 }
 
 impl Storage {
+    pub(crate) fn shown_type(&self, field: &Field) -> Scalar {
+        shown_type(field.data_type.scalar, self.shown_digits(field))
+    }
+
+    /// Returns a field's digits with the scale that it shares with the table's other fields.
+    fn shown_digits(&self, field: &Field) -> Option<Digits> {
+        let own = field.digits?;
+        let stored = reducible_scale(field.data_type.scalar)?;
+        let needed = self.fields.iter().filter_map(|other| Some(other.digits?.scale));
+        let shared = needed.max().filter(|scale| *scale >= DEFAULT_SCALE);
+        // A large value may not fit with more places than it is stored with.
+        let limit = if own.is_large {
+            stored
+        } else {
+            stored.max(DEFAULT_SCALE)
+        };
+        Some(Digits {
+            scale: shared.map_or(own.scale, |scale| scale.min(limit)),
+            ..own
+        })
+    }
+
+    /// Whether the view shows a field with more places than it does in a new table.
+    pub(crate) fn is_raised(&self, field: &Field) -> bool {
+        self.shown_digits(field)
+            .is_some_and(|digits| digits.scale > MIN_SHOWN_SCALE)
+    }
+
+    /// Whether the view shows a field with fewer places than the storage has.
+    fn is_reduced(&self, field: &Field) -> bool {
+        let scales = self
+            .shown_digits(field)
+            .zip(reducible_scale(field.data_type.scalar));
+        scales.is_some_and(|(digits, stored)| digits.scale < stored)
+    }
+
     /// Returns the definitions of the indexes that serve the view's casts of the sorting key, by name.
     pub(crate) fn cast_indexes(&self) -> BTreeMap<String, String> {
         let index = |field: &Field| {
@@ -140,7 +176,7 @@ impl Storage {
         };
         let fields = self.fields_of(&self.position()).into_iter();
         fields
-            .filter(|field| field.is_reduced() && !self.has_nullable_position())
+            .filter(|field| self.is_reduced(field) && !self.has_nullable_position())
             .map(index)
             .collect()
     }
@@ -148,7 +184,7 @@ impl Storage {
     /// Reports a cast of the sorting key that no index can serve.
     pub(crate) fn unindexed_cast(&self) -> Option<Finding> {
         let mut fields = self.fields_of(&self.position()).into_iter();
-        let field = fields.find(|field| field.is_reduced() && self.has_nullable_position())?;
+        let field = fields.find(|field| self.is_reduced(field) && self.has_nullable_position())?;
         let message = format!(
             "a filter on \"{}\" of \"{}\" uses no index, because the view casts it and the layout has a nullable column",
             field.alias, self.view
@@ -174,15 +210,18 @@ impl Storage {
             scale,
         };
 
-        let shown = field.shown_type();
+        let shown = self.shown_type(field);
         let is_sorted = self.position().contains(&field.id);
-        match (field.data_type.scalar, field.digits) {
+        match (field.data_type.scalar, self.shown_digits(field)) {
             (stored, _) if stored == shown => value,
-            _ if is_sorted && !field.is_reduced() => format!("{value} + toDecimal256(0, 0)"),
+            (Scalar::Decimal { scale, .. }, Some(digits)) if is_sorted && digits.scale > scale => {
+                format!("{value} + toDecimal256(0, {})", digits.scale)
+            }
+            _ if is_sorted && !self.is_reduced(field) => format!("{value} + toDecimal256(0, 0)"),
             // An index has this cast and sees later rows too, so it must accept any value.
             _ if is_sorted => cast(value, shown),
             // Drop the places in 128 bits, because a division in 256 bits takes many times as long.
-            (Scalar::Decimal { scale, .. }, Some(digits)) if field.is_reduced() && !digits.is_large => {
+            (Scalar::Decimal { scale, .. }, Some(digits)) if self.is_reduced(field) && !digits.is_large => {
                 cast(cast(cast(value, medium(scale)), medium(digits.scale)), shown)
             }
             _ => cast(value, shown),

@@ -265,7 +265,7 @@ impl Storage {
         if self
             .fields
             .iter()
-            .all(|field| field.shown_type() == field.data_type.scalar)
+            .all(|field| self.shown_type(field) == field.data_type.scalar)
         {
             return comment;
         }

@@ -14,14 +14,19 @@ use crate::numbers;
 use crate::session::Session;
 use crate::sql::{identifier, literal};
 use crate::storage::{STORAGE_COMMENT, Storage};
+use crate::user_views::UserViews;
 
 /// The number of views that one inspection queries. Inspections block the stream, so the views take turns.
 const VIEWS_PER_INSPECTION: usize = 10;
 const ADVICE_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// The last results of the checks, by the storage's UUID.
+/// The last results of the checks.
 #[derive(Default)]
-pub(crate) struct ViewChecks(BTreeMap<String, Check>);
+pub(crate) struct ViewChecks {
+    /// The checks of the copy's views, by the storage's UUID.
+    own: BTreeMap<String, Check>,
+    pub(crate) user_views: UserViews,
+}
 
 #[derive(Default)]
 struct Check {
@@ -38,7 +43,7 @@ impl Session {
         tables: &[(u64, Arc<Storage>)],
         catalog: &Catalog,
     ) -> Result<Vec<Finding>> {
-        let mut earlier = std::mem::take(&mut self.view_checks.0);
+        let mut earlier = std::mem::take(&mut self.view_checks.own);
         let mut checks: Vec<_> = tables
             .iter()
             .map(|(_, storage)| (storage, earlier.remove(&storage.uuid).unwrap_or_default()))
@@ -62,13 +67,13 @@ impl Session {
             }
         }
 
-        self.view_checks.0 = checks
+        self.view_checks.own = checks
             .into_iter()
             .map(|(storage, check)| (storage.uuid.clone(), check))
             .collect();
         let findings = self
             .view_checks
-            .0
+            .own
             .values()
             .flat_map(|check| [&check.failure, &check.advice]);
         Ok(findings.flatten().cloned().collect())

@@ -1,7 +1,7 @@
 //! The types that new and existing tables get, and the layouts that a table's columns allow.
 
 use towpath_clickhouse_target::ClickHouseTarget;
-use towpath_connect::ConfigMap;
+use towpath_connect::{ConfigMap, Severity};
 use towpath_copy::messages::{Column, Name, StreamState, Table, Type, TypeKind};
 use towpath_copy::sink::Target;
 use towpath_copy::translation::{Converted, Translator};
@@ -193,7 +193,7 @@ async fn arithmetic_on_unconstrained_decimals_is_right_or_fails() {
             .sql_as("app", &format!("SELECT {sql} FROM $views.orders"))
             .await
     };
-    for refused in ["a * a * a", "a * a * id * a", "a * a / a"] {
+    for refused in ["a * a * a", "a * a * b", "a * a * id * a", "a * a / a"] {
         assert!(select(refused).await.is_err(), "{refused}");
     }
 
@@ -202,7 +202,7 @@ async fn arithmetic_on_unconstrained_decimals_is_right_or_fails() {
     for (sql, expected) in [
         ("a * a", square.as_str()),
         ("a / a", "1"),
-        ("b * b * b * b", "0.0625"),
+        ("b * b", "0.25"),
         ("a * 1000000000000000000", &nines(30, 8)),
         ("9000000000000000000 / b", "18000000000000000000"),
         ("id / b", "2"),
@@ -272,18 +272,100 @@ async fn decimals_in_the_sorting_key_have_right_products_and_keep_an_index() {
             }
             assert!(database.rows_read(query).await < 50_000, "{modifiers:?} {layout}");
 
-            if modifiers.is_empty() {
-                driver.commit(driver.put(&["-1,0.000000000001,2"])).await.unwrap();
-            }
             assert_eq!(driver.findings().await, "");
-            // This mutation ends after the one that builds the index.
-            database
-                .sql("ALTER TABLE $storage.orders DELETE WHERE false SETTINGS mutations_sync = 1")
-                .await;
-            assert_eq!(database.sql(query).await, expected, "{modifiers:?} {layout}");
-            assert!(database.rows_read(query).await < 50_000, "{modifiers:?} {layout}");
         }
     }
+}
+
+#[tokio::test]
+async fn decimal_key_keeps_an_index_when_another_column_raises_the_scale() {
+    let rows = Vec::from_iter((0..100_000).map(|id| format!("{id},{id}0.5,2")));
+    let rows = Vec::from_iter(rows.iter().map(String::as_str));
+    for modifiers in [&[][..], &["38", "20"], &["65", "30"]] {
+        let database = Database::new("raised_key").await;
+        database.clear().await;
+        let mut driver = load_decimals(&database.config(), [modifiers, &[]], vec![2], &rows).await;
+        driver.commit(driver.put(&["-1,1,0.000000000001"])).await.unwrap();
+        assert!(!driver.findings().await.contains("index"), "{modifiers:?}");
+        // This mutation ends after the one that builds the index.
+        database
+            .sql("ALTER TABLE $storage.orders DELETE WHERE false SETTINGS mutations_sync = 1")
+            .await;
+
+        let query = "SELECT a * a, a * b FROM $views.orders WHERE a > 500000 AND a < 500001";
+        assert_eq!(database.sql(TYPES).await, "Decimal(76, 26)");
+        assert_eq!(
+            database.sql(query).await,
+            "250000500000.25\t1000001",
+            "{modifiers:?}"
+        );
+        assert!(database.rows_read(query).await < 50_000, "{modifiers:?}");
+    }
+}
+
+#[tokio::test]
+async fn columns_of_a_table_share_a_scale_so_that_a_product_is_right_or_refused() {
+    let database = Database::new("shared_scale").await;
+    for modifiers in [&[][..], &["38", "20"], &["65", "30"]] {
+        let mut driver = with_decimals(&database, [&[], modifiers], &["1,1000,125"]).await;
+        let product = "SELECT a * a * b FROM $views.orders WHERE id = 1";
+        assert_eq!(database.sql(product).await, "125000000");
+
+        for row in [
+            "2,0.000000000012,1",
+            "2,0.000033333333333333333333,0.33333333333333333333",
+        ] {
+            driver.commit(driver.put(&[row])).await.unwrap();
+            assert!(
+                database.sql_as("app", product).await.is_err(),
+                "{modifiers:?} {row}"
+            );
+            let mixed = "SELECT coalesce(b, a), CASE WHEN b > 0 THEN a ELSE b END, a / b, b / a, a * b \
+                         FROM $views.orders WHERE id = 1";
+            assert_eq!(database.sql(mixed).await, "125\t1000\t8\t0.125\t125000");
+        }
+    }
+}
+
+#[tokio::test]
+async fn user_views_that_truncate_a_raised_scale_degrade_health_until_they_are_recreated() {
+    let database = Database::new("user_views").await;
+    let mut driver = with_decimals(&database, [&[], &["38", "10"]], &["1,1.5,2"]).await;
+    let create = async |name: &str, query: &str| {
+        database
+            .sql(&format!("CREATE OR REPLACE VIEW $views.{name} AS {query}"))
+            .await
+    };
+    let views = [
+        ("mine", "SELECT id, a AS price FROM $views.orders"),
+        ("total", "SELECT sum(price) AS s FROM $views.mine WHERE id = 2"),
+        ("unaffected", "SELECT b AS a FROM $views.orders"),
+        // The sink's user may not read this system table.
+        (
+            "foreign",
+            "SELECT a FROM $views.orders WHERE id NOT IN (SELECT 0 FROM system.users)",
+        ),
+    ];
+    for (name, query) in views {
+        create(name, query).await;
+    }
+    assert_eq!(driver.findings().await, "");
+
+    driver.commit(driver.put(&["2,0.000000000012,2"])).await.unwrap();
+    let mut degraded = async || {
+        let mut findings = driver.inspect().await.findings;
+        findings.retain(|finding| finding.severity == Severity::Degraded);
+        let text = String::from_iter(findings.iter().map(ToString::to_string));
+        let names = views.into_iter().map(|(name, _)| name);
+        Vec::from_iter(names.filter(|name| text.contains(&format!(".{name}\" truncates"))))
+    };
+    assert_eq!(degraded().await, ["mine", "foreign"]);
+    for (index, remaining) in [(3, &["mine"][..]), (0, &["total"]), (1, &[])] {
+        let (name, query) = views[index];
+        create(name, query).await;
+        assert_eq!(degraded().await, remaining);
+    }
+    assert_eq!(database.sql("SELECT s FROM $views.total").await, "0.000000000012");
 }
 
 #[tokio::test]
@@ -315,9 +397,9 @@ async fn view_shows_more_places_before_a_value_needs_them_even_if_its_transactio
     assert_eq!(database.sql(TYPES).await, "Decimal(76, 10)");
 
     for (a, b, scale) in [
-        ("-0.000000000001", "2", 12),
-        ("3", "123456789012345678901234567890.5", 12),
-        ("0.33333333333333333333", "4", 20),
+        ("-0.000000000001", "2", 26),
+        ("3", "123456789012345678901234567890.5", 26),
+        ("0.33333333333333333333", "4", 26),
         ("0.333333333333333333333", "0.000000000000000000000000000001", 26),
     ] {
         let change = driver.put(&[&format!("2,{a},{b}")]);
@@ -340,7 +422,7 @@ async fn storage_with_unknown_digits_is_measured_without_a_reload() {
     let place = with_decimals(
         &database,
         [&[], &["38", "10"]],
-        &["1,0.000000000001,2500", "2,1000,2500"],
+        &["1,0.0000000001,2500", "2,1000,2500"],
     )
     .await
     .place;
@@ -360,7 +442,7 @@ async fn storage_with_unknown_digits_is_measured_without_a_reload() {
     let mut driver = Driver::open(&database.config()).await;
     driver.place = place;
     assert_eq!(driver.findings().await, "");
-    assert_eq!(database.sql(TYPES).await, "Decimal(76, 12)");
+    assert_eq!(database.sql(TYPES).await, "Decimal(76, 10)");
     assert_eq!(
         database
             .sql("SELECT a * a * a, b * b * b FROM $views.orders WHERE id = 2")
@@ -387,9 +469,9 @@ async fn history_shows_the_places_of_rows_that_a_reload_has_replaced() {
     assert_eq!(database.sql(all).await, "[100,0.000000000001]");
     assert_eq!(
         database
-            .sql("SELECT max(a * a * a) FROM $views.orders__history")
+            .sql("SELECT max(a * a) FROM $views.orders__history")
             .await,
-        "1000000"
+        "10000"
     );
 }
 
