@@ -131,6 +131,27 @@ impl Filter {
         self
     }
 
+    /// Refuses a text constant with a character for which `can_encode` is false, given the column's position. MySQL
+    /// rejects such a comparison, and converting the constant would make it match question marks.
+    #[must_use]
+    pub fn refusing_foreign_characters(mut self, can_encode: impl Fn(usize, char) -> bool) -> Self {
+        let is_text = |test: &&Test| matches!(test.r#type, OperandType::Text | OperandType::PaddedText);
+        let is_foreign = |test: &&Test| {
+            let mut characters = test.values.iter().flat_map(|value| value.chars());
+            characters.any(|character| !can_encode(test.position, character))
+        };
+        if let Some(Test { name, .. }) = self.tests().iter().filter(is_text).find(is_foreign) {
+            self.tests = Err(Problem::new(
+                format!(
+                    "its row condition compares column \"{name}\" with a constant that the column's character set \
+                     cannot hold"
+                ),
+                format!("in `{WHERE}`, remove that constant"),
+            ));
+        }
+        self
+    }
+
     /// Why the condition does not fit the table, which the source must then withhold.
     pub fn problem(&self) -> Option<&Problem> {
         self.tests.as_ref().err()

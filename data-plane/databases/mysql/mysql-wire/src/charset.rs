@@ -105,6 +105,20 @@ impl Charset {
         CHARSETS[self.index].0
     }
 
+    /// Whether a column in this character set can store the character.
+    pub fn can_encode(self, character: char) -> bool {
+        match self.scheme {
+            _ if matches!(self.name(), "utf8mb3" | "ucs2") => character.len_utf16() == 1,
+            Scheme::Binary
+            | Scheme::Utf8
+            | Scheme::Utf16
+            | Scheme::Utf16Le
+            | Scheme::Utf32
+            | Scheme::Gb18030 => true,
+            _ => tables::table(self).contains(&character),
+        }
+    }
+
     /// Converts text as the server does, so a character without a Unicode equivalent becomes `?`. The result is borrowed
     /// only if it has the same bytes.
     ///

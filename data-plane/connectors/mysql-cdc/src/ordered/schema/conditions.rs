@@ -5,10 +5,10 @@ use std::sync::Arc;
 use towpath_cdc::TableId;
 use towpath_copy::conditions::{Collation, Conditions, Dialect, Filter, Operand, OperandType, Probe};
 use towpath_mysql_ddl::shape::{ColumnType, charset_of};
-use towpath_mysql_wire::{quote_identifier, quote_literal};
+use towpath_mysql_wire::{Charset, quote_identifier, quote_literal};
 
 use super::definition::View;
-use super::foldings::family;
+use super::foldings::{family, pads};
 use super::schedule::Mentioned;
 use super::state::Entry;
 use super::surveys::{CatalogSnapshot, Shown};
@@ -79,8 +79,15 @@ impl Entry {
         let conditions =
             conditions.with_collations(&name.name, |column| collation(&self.shape.column(column)?.r#type));
         let filter = conditions.filter(&name.namespace, &name.name, operands);
-        view.filter =
-            filter.map(|filter| filter.refusing_zero_dates(|at| !self.shape.columns[at].is_nullable));
+        let columns = &self.shape.columns;
+        view.filter = filter.map(|filter| {
+            filter
+                .refusing_zero_dates(|at| !columns[at].is_nullable)
+                .refusing_foreign_characters(|at, character| {
+                    let charset = Charset::named(charset_of(&columns[at].r#type.collation));
+                    charset.is_none_or(|charset| charset.can_encode(character))
+                })
+        });
         view.table.condition = view.filter.as_ref().map_or(0, Filter::id);
 
         let mut mark = self.condition;
@@ -170,7 +177,8 @@ fn operand_type(column: &ColumnType) -> OperandType {
         "uuid" => OperandType::Uuid,
         // Add the empty label, because without strict mode an invalid value is stored as that label.
         "enum" => OperandType::Labels([&column.labels[..], &[String::new()]].concat()),
-        "char" => OperandType::PaddedText,
+        // In a NO PAD collation, a `CHAR` is read without trailing spaces, but those of a constant count.
+        "char" if pads(&column.collation) => OperandType::PaddedText,
         _ if !column.collation.is_empty() => OperandType::Text,
         _ if column.integer_bytes().is_some() => OperandType::Integer,
         _ => OperandType::Other,

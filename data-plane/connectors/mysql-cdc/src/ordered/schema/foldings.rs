@@ -138,6 +138,11 @@ pub(super) fn family(collation: &str) -> String {
         .replace("nopad_", "")
 }
 
+/// Whether a collation ignores trailing spaces.
+pub(super) fn pads(collation: &str) -> bool {
+    !collation.contains("_nopad_") && !collation.contains("_0900_")
+}
+
 /// Returns a folding with no characters filled in yet, or `None` if the collation cannot have a folding.
 fn outline(collation: &str) -> Option<Folding> {
     let family = family(collation);
@@ -148,7 +153,7 @@ fn outline(collation: &str) -> Option<Folding> {
         .any(|name| *name == family);
     (is_listed || charset_of(collation) == "latin1").then(|| Folding {
         name: collation.to_owned(),
-        pads: !collation.contains("_nopad_") && !collation.contains("_0900_"),
+        pads: pads(collation),
         ..Folding::default()
     })
 }

@@ -6,6 +6,30 @@ use towpath_mysql_wire::Flavor;
 use super::follower::Follower;
 use crate::support::{Database, connector, flavors, plugin};
 
+/// Returns the cases whose types or collations only this server has.
+fn flavor_cases(flavor: Flavor) -> Vec<(&'static str, &'static str, &'static str, &'static str)> {
+    let no_pad = match flavor {
+        Flavor::MySql => [
+            "char(9) COLLATE utf8mb4_0900_ai_ci",
+            "char(9) COLLATE utf8mb4_0900_bin",
+        ],
+        Flavor::MariaDb => [
+            "char(9) COLLATE utf8mb4_general_nopad_ci",
+            "char(9) COLLATE utf8mb4_nopad_bin",
+        ],
+    };
+    let mut cases = Vec::from(no_pad.map(|kind| (kind, "NOT IN ('draft ', 'a')", "'draft '", "'a '")));
+    if flavor == Flavor::MariaDb {
+        cases.push((
+            "uuid",
+            "= 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'",
+            "'a0eebc999c0b4ef8bb6d6bb9bd380a11'",
+            "uuid()",
+        ));
+    }
+    cases
+}
+
 #[tokio::test]
 async fn stream_loads_and_verification_select_the_same_rows_of_each_type() {
     for flavor in flavors().await {
@@ -30,7 +54,13 @@ async fn stream_loads_and_verification_select_the_same_rows_of_each_type() {
                 "'JVLIVS'",
                 "'julia'",
             ),
-            ("varchar(9) CHARSET latin1", "<> '😀'", "'é'", "NULL"),
+            ("varchar(9) CHARSET latin1", "<> '€'", "'?'", "'€'"),
+            (
+                "char(9) COLLATE utf8mb4_general_ci",
+                "<> 'draft '",
+                "'drafts'",
+                "'draft'",
+            ),
             ("char(3) CHARSET utf16", "= 'a'", "'á '", "'é'"),
             ("enum('2','1')", "<> '1'", "'invalid'", "'1'"),
             ("datetime", "IS NULL", "NULL", "0"),
@@ -62,14 +92,7 @@ async fn stream_loads_and_verification_select_the_same_rows_of_each_type() {
                 "from_unixtime(86399.999)",
             ),
         ];
-        if flavor == Flavor::MariaDb {
-            cases.push((
-                "uuid",
-                "= 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'",
-                "'a0eebc999c0b4ef8bb6d6bb9bd380a11'",
-                "uuid()",
-            ));
-        }
+        cases.extend(flavor_cases(flavor));
         let mut database = Database::create(flavor, "SET sql_mode = ''").await;
         let mut rules = String::new();
         let mut changes = Vec::new();
@@ -180,7 +203,7 @@ async fn validation_finds_rows_that_the_server_reads_differently() {
             (r"class = 'App\Post'", None),
             ("d IS NOT NULL", None),
             ("d < '0001-01-01'", None),
-            ("s <> '😀'", None),
+            ("s <> '€'", None),
             ("id > 2", Some("no row of table")),
         ] {
             database.set(&[("copy.ordered", "true"), (WHERE, &format!("t: {condition}"))]);
@@ -198,6 +221,40 @@ async fn validation_finds_rows_that_the_server_reads_differently() {
             assert!(
                 found.contains(expected.unwrap_or_default()),
                 "{flavor:?} {condition}: {found}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn constant_that_the_character_set_cannot_hold_is_refused() {
+    for flavor in flavors().await {
+        let mut database = Database::create(
+            flavor,
+            "CREATE TABLE t (id int PRIMARY KEY, l text CHARSET latin1, a char(9) CHARSET ascii, \
+             m text CHARSET utf8mb3, j text CHARSET sjis, u text CHARSET utf16)",
+        )
+        .await;
+        for (condition, is_refused) in [
+            ("l NOT IN ('draft', '日本')", true),
+            ("l NOT IN ('??', 'é€')", false),
+            ("a = 'é'", true),
+            ("m <> '😀'", true),
+            ("m <> '日本'", false),
+            ("j <> '한'", true),
+            ("j <> 'a日本'", false),
+            ("u <> '😀'", false),
+        ] {
+            database.set(&[("copy.ordered", "true"), (WHERE, &format!("t: {condition}"))]);
+            let mut results = (plugin(flavor).config_def)().validate(&database.config);
+            let warnings = connector(flavor)
+                .validate_with_warnings(&database.config, &mut results)
+                .await;
+            let found = format!("{results:?} {warnings:?}");
+            assert_eq!(
+                found.contains("character set cannot hold"),
+                is_refused,
+                "{flavor:?} {condition}"
             );
         }
     }

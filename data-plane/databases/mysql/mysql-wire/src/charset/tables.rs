@@ -57,9 +57,14 @@ impl Scheme {
     }
 }
 
+/// Returns the character of each code.
+pub(super) fn table(charset: Charset) -> &'static [char] {
+    TABLES[charset.index].get_or_init(|| build(charset))
+}
+
 /// Decodes text. Returns `None` if the last character is incomplete.
 pub(super) fn decode(charset: Charset, mut bytes: &[u8]) -> Option<String> {
-    let table = TABLES[charset.index].get_or_init(|| build(charset));
+    let table = table(charset);
     let mut text = String::with_capacity(bytes.len() + bytes.len() / 2);
     while !bytes.is_empty() {
         let (character, rest) = bytes.split_at_checked(charset.scheme.width(bytes))?;
