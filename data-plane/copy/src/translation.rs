@@ -45,6 +45,12 @@ pub trait Dialect: Debug + Send + Sync {
         false
     }
 
+    /// Whether values of PostgreSQL's `char(n)` lose their padding, so that the target's queries compare them as the
+    /// source does.
+    fn trims_padding(&self) -> bool {
+        false
+    }
+
     /// The default cast rules, which the user's `copy.casts` overrides. They do not apply to key and foreign key columns.
     fn default_rules(&self) -> &'static str {
         ""

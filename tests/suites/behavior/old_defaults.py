@@ -17,6 +17,14 @@ OLD_DEFAULTS = {
 DATE_FORMAT = ', "format": "strict_date_time||epoch_millis||strict_date_optional_time"'
 # ClickHouse's views show only the decimal places that the values need.
 SHOWN_DECIMAL, STORED_DECIMAL = "Decimal(76, 10)", "Decimal(76, 26)"
+# The two `char(4)` values of ClickHouse's recording, and what an ordered copy now stores for them.
+PADDED_VALUES = {'"a  <20>", "true"': '"a", "true"', '"   <20>", "false"': '"<empty>", "false"'}
+
+
+def without_padding(recording: str) -> str:
+    for padded, trimmed in PADDED_VALUES.items():
+        recording = recording.replace(padded, trimmed)
+    return recording
 
 
 def as_before(output: str) -> str:

@@ -4,7 +4,7 @@ import difflib
 import re
 
 from .case_files import FOLDER, Case
-from .old_defaults import as_before
+from .old_defaults import as_before, without_padding
 
 HEADING = re.compile(r"^==== (\w+), written by (.+)\n", re.MULTILINE)
 # The release and the output of each case.
@@ -31,6 +31,6 @@ def difference(recording: tuple[str, str] | None, output: str) -> str:
     if recording is None:
         return "it has no recording: add one with --record"
     release, expected = recording
-    before, now = (as_before(text).split("\n") for text in (expected, output))
+    before, now = (as_before(text).split("\n") for text in (without_padding(expected), output))
     lines = difflib.unified_diff(before, now, release, "now", n=0, lineterm="")
     return "".join(f"\n{line}" for line in lines)

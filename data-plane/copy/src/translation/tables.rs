@@ -155,6 +155,9 @@ impl Translator {
             is_array: neutral.is_array,
             fallback: choice.effective_fallback().into(),
             rounds: matches!(choice.kind, Some(TypeKind::Decimal | TypeKind::Float64)),
+            trims_padding: self.dialect.trims_padding()
+                && kind == TypeKind::Text
+                && is_padded(source, &declared),
             holds_special_values: limits.holds_special_values || self.dialect.holds_special_values(),
             ..limits
         };
@@ -219,17 +222,26 @@ fn widest(kind: TypeKind) -> TypeKind {
     }
 }
 
-fn neutral_type(table: &Table, declared: &Type) -> Type {
-    // Resolve nested domains to their base type. One reverse pass suffices, because a domain is listed after its base type.
-    let base = table
+/// Resolves nested domains to their base type. One reverse pass suffices, because a domain is listed after its base type.
+fn base_type<'a>(table: &'a Table, declared: &'a Type) -> &'a Type {
+    table
         .types
         .iter()
         .rev()
         .fold(declared, |base, own| match &own.kind {
             Some(Kind::Domain(domain)) if own.name == base.name => domain.r#type.as_ref().unwrap_or(base),
             Some(_) | None => base,
-        });
+        })
+}
 
+/// Whether a type is PostgreSQL's `char(n)`, or a domain over it.
+fn is_padded(table: &Table, declared: &Type) -> bool {
+    let base = base_type(table, declared);
+    !declared.is_array && !base.is_array && base.name.as_ref().is_some_and(|name| name.name == "bpchar")
+}
+
+fn neutral_type(table: &Table, declared: &Type) -> Type {
+    let base = base_type(table, declared);
     let numbers = base.modifiers.iter().filter_map(|text| text.parse::<i32>().ok());
     let is_enum = |own: &UserType| own.name == base.name && matches!(own.kind, Some(Kind::Enumeration(_)));
     let counts_bytes = base

@@ -92,6 +92,10 @@ impl Conversion {
                 })
             }
             _ if self.rounds => self.round(text()?),
+            _ if self.trims_padding => {
+                let padding = value.iter().rev().take_while(|byte| **byte == b' ').count();
+                self.store(&value[..value.len() - padding])
+            }
             (_, TypeKind::Boolean) => {
                 let number = match text()? {
                     "f" => "0".into(),

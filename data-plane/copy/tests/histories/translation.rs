@@ -29,6 +29,10 @@ impl Dialect for Strict {
         }
     }
 
+    fn trims_padding(&self) -> bool {
+        true
+    }
+
     fn default_rules(&self) -> &'static str {
         "tinyint(1)=boolean"
     }
@@ -68,6 +72,7 @@ fn declared(spelling: &str) -> Type {
     let kind = match name {
         "int" | "int unsigned" | "tinyint" => TypeKind::Int32,
         "numeric" => TypeKind::Decimal,
+        "bpchar" | "varchar" => TypeKind::Text,
         "blob" | "varbinary" => TypeKind::Binary,
         _ => TypeKind::from_str_name(&format!("TYPE_KIND_{}", name.to_uppercase())).unwrap_or_default(),
     };

@@ -44,6 +44,10 @@ impl Dialect for ClickHouseDialect {
         }
     }
 
+    fn trims_padding(&self) -> bool {
+        true
+    }
+
     fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {
         let name = schema.map_or_else(|| name.to_owned(), |schema| format!("{schema}_{name}"));
         if file_name_bytes(&name) > self.max_name_bytes {

@@ -37,6 +37,10 @@ impl Dialect for MySqlDialect {
         }
     }
 
+    fn trims_padding(&self) -> bool {
+        true
+    }
+
     fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {
         let name = schema.map_or_else(|| name.to_owned(), |schema| format!("{schema}_{name}"));
         let folded = self.column_identity(&name)?;

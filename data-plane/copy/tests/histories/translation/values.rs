@@ -236,3 +236,21 @@ fn number_casts_reject_overflows_and_other_types() {
         assert!(target.withheld.unwrap().reason.contains("no number"), "{rule}");
     }
 }
+
+#[test]
+fn only_padded_text_loses_its_trailing_spaces() {
+    for (spelling, key, value, expected) in [
+        ("bpchar:4", &[][..], "ab  ", "ab"),
+        ("bpchar:4", &[1], " a\t ", " a\t"),
+        ("bpchar:4", &[], "    ", ""),
+        ("varchar:4", &[], "ab  ", "ab  "),
+        ("bpchar:4[]", &[], r#"{"ab  "}"#, r#"["ab  "]"#),
+    ] {
+        let (converted, _) = convert(spelling, "", key, value);
+        assert_eq!(
+            converted,
+            Converted::Exact(expected.as_bytes().into()),
+            "{spelling}"
+        );
+    }
+}
