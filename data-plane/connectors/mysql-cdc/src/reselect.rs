@@ -3,6 +3,8 @@
 //! A value can be newer than its change. A copy still converges, because the change that wrote the value follows in the
 //! binlog.
 
+pub(crate) mod compute;
+
 use std::fmt;
 use std::time::Duration;
 
@@ -62,6 +64,8 @@ pub(crate) struct Reselected {
     pub(crate) columns: Vec<usize>,
     /// `None` for a row that no longer exists.
     pub(crate) rows: Vec<Option<TextRow>>,
+    /// The values for the old images. Empty unless they were [computed](compute).
+    old_rows: Vec<Option<TextRow>>,
 }
 
 /// The values for one row image.
@@ -145,14 +149,9 @@ impl Reselector {
             return Ok(Err(ReselectError::Uncommitted));
         }
 
-        let results = match self.query_unlocked(&statements, deadline).await {
+        let results = match self.query(&statements, deadline).await? {
             Ok(results) => results,
-            Err(error) if error.code() == Some(LOCK_WAIT_TIMEOUT) => return Ok(Err(ReselectError::Locked)),
-            Err(error) if is_table_missing(&error) || error.code() == Some(UNKNOWN_COLUMN) => {
-                return Ok(Err(ReselectError::Redefined));
-            }
-            Err(error) if error.is_transient() || error.code().is_none() => return Err(error.into()),
-            Err(error) => return Ok(Err(ReselectError::Rejected(error))),
+            Err(error) => return Ok(Err(error)),
         };
         if results.iter().any(|rows| rows.len() > 1) {
             return Ok(Err(ReselectError::NoKey));
@@ -161,7 +160,25 @@ impl Reselector {
         Ok(Ok(Reselected {
             columns: lookup.columns.iter().map(|(index, _)| *index).collect(),
             rows: results.into_iter().map(|mut rows| rows.pop()).collect(),
+            old_rows: Vec::new(),
         }))
+    }
+
+    /// Like [`Self::query_unlocked`], but separates the errors of the connection from those of the table.
+    async fn query(
+        &mut self,
+        statements: &[String],
+        deadline: Instant,
+    ) -> Result<Result<Vec<Vec<TextRow>>, ReselectError>> {
+        Ok(match self.query_unlocked(statements, deadline).await {
+            Ok(results) => Ok(results),
+            Err(error) if error.code() == Some(LOCK_WAIT_TIMEOUT) => Err(ReselectError::Locked),
+            Err(error) if is_table_missing(&error) || error.code() == Some(UNKNOWN_COLUMN) => {
+                Err(ReselectError::Redefined)
+            }
+            Err(error) if error.is_transient() || error.code().is_none() => return Err(error.into()),
+            Err(error) => Err(ReselectError::Rejected(error)),
+        })
     }
 
     /// Returns whether queries see the commit by `deadline`. The server sends a transaction before it becomes visible,
@@ -257,8 +274,19 @@ impl Reselected {
     pub(crate) fn nulls(columns: Vec<usize>) -> Self {
         Self {
             columns,
-            rows: Vec::new(),
+            ..Self::default()
         }
+    }
+
+    /// The computed values for the old image of the event's row with this index. Covers no column if there are none.
+    #[inline]
+    pub(crate) fn computed_before(&self, index: usize) -> Current<'_> {
+        self.old_rows
+            .get(index)
+            .map_or_else(Current::default, |row| Current {
+                columns: &self.columns,
+                row: row.as_ref(),
+            })
     }
 
     /// The values for the new image of the event's row with this index.

@@ -178,22 +178,86 @@ async fn column_that_was_dropped_before_it_is_read_is_a_known_loss() {
 }
 
 #[tokio::test]
-async fn ordered_copy_reloads_only_a_table_without_a_key() {
+async fn ordered_copy_reloads_no_table() {
     let mut database = database("PRIMARY KEY").await;
-    let keyless = format!("CREATE TABLE keyless ({COLUMNS}); INSERT INTO keyless (n) VALUES (1)");
+    let keyless =
+        format!("CREATE TABLE keyless ({COLUMNS}); INSERT INTO keyless (n) VALUES (1), (1), (NULL), (7)");
     database.sql(&keyless).await;
     let mut follower = Follower::start(&mut database).await;
     follower.catch_up(&mut database).await;
 
     let changes = "UPDATE t SET n = n + 3; UPDATE t SET id = 3 WHERE id = 1; DELETE FROM t WHERE id = 2; \
-                   UPDATE keyless SET n = 2";
+                   UPDATE keyless SET n = n + 1 LIMIT 3; DELETE FROM keyless WHERE n = 7 OR n IS NULL";
     database.sql(changes).await;
     follower.assert_equal(&mut database).await;
 
     assert_eq!(follower.replica("t").lines(), ["3 4 8 #4"]);
     assert_eq!(follower.replica("t").loads, 1);
+    assert_eq!(follower.replica("keyless").lines(), ["2 4 #2", "2 4 #2"]);
+    assert_eq!(follower.replica("keyless").loads, 1);
+}
+
+#[tokio::test]
+async fn ordered_copy_computes_generated_columns_from_inputs_of_any_type() {
+    let inputs = [
+        ("float", "1.1", "3.4e38"),
+        ("double", "-1e-300", "0.1"),
+        ("decimal(30,10)", "-0.5", "12345678901234567890.1"),
+        ("bigint unsigned", "18446744073709551615", "0"),
+        ("char(9) CHARACTER SET latin1", "'é '", "''"),
+        ("text COLLATE utf8mb4_bin", "'🙂\\\\'", "'it''s'"),
+        ("text COMPRESSED", "repeat('x', 500)", "NULL"),
+        ("binary(3)", "X'01'", "X'ff00ff'"),
+        ("blob", "X'00ff'", "''"),
+        ("bit(64)", "b'10'", "18446744073709551615"),
+        ("enum('2','1')", "'1'", "'2'"),
+        ("set('a','b')", "'a,b'", "''"),
+        ("year", "0", "2155"),
+        ("date", "'0000-00-00'", "'2024-02-29'"),
+        ("time(3)", "'-838:59:59'", "'00:00:00.5'"),
+        ("timestamp(6) NULL", "NULL", "'2024-01-01 00:00:00.000001'"),
+        ("uuid", "uuid()", "uuid()"),
+        ("inet6", "'::1'", "'::ffff:1.2.3.4'"),
+        ("point", "point(1, 2)", "point(0, -1)"),
+    ];
+    let mut database = database("PRIMARY KEY").await;
+    for (number, (kind, first, _)) in inputs.iter().enumerate() {
+        let plain = kind.trim_end_matches(" COMPRESSED").trim_end_matches(" NULL");
+        let sql = format!(
+            "CREATE TABLE k{number} (same {plain} AS (`a b`), `a b` {kind}, size decimal(9,1) AS (length(same) / 3)); \
+             INSERT INTO k{number} (`a b`) VALUES ({first}), ({first})"
+        );
+        database.sql(&sql).await;
+    }
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+
+    for (number, (_, _, second)) in inputs.iter().enumerate() {
+        let sql = format!("UPDATE k{number} SET `a b` = {second}; DELETE FROM k{number} LIMIT 1");
+        database.sql(&sql).await;
+    }
+    follower.assert_equal(&mut database).await;
+
+    for (number, input) in inputs.iter().enumerate() {
+        assert_eq!(follower.replica(&format!("k{number}")).loads, 1, "{input:?}");
+    }
+}
+
+#[tokio::test]
+async fn ordered_copy_names_the_expression_that_it_cannot_read() {
+    let sql = "CREATE TABLE t (n int, face text AS (concat(n, '🙂'))); INSERT INTO t (n) VALUES (1)";
+    let mut database = Database::create(Flavor::MariaDb, sql).await;
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+
+    database.sql("UPDATE t SET n = 2").await;
+    follower.assert_equal(&mut database).await;
+
     if omits_generated(&mut database).await {
-        let finding = follower.finding("omits this generated column").unwrap();
-        assert!(finding.message.contains(".keyless"), "{finding:?}");
+        assert!(
+            follower
+                .finding("the expression of \"face\" has a character")
+                .is_some()
+        );
     }
 }

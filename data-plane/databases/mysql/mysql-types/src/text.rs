@@ -193,6 +193,15 @@ impl TextCodec {
         }
     }
 
+    /// The SQL that gives a variable of the column's type a value of a row image. Returns `None` if the value is malformed.
+    pub fn assignable_literal(&self, logged: LoggedColumn, cell: &[u8]) -> Option<String> {
+        let is_compressed = matches!(logged.kind, BLOB_COMPRESSED | VARCHAR_COMPRESSED);
+        if !is_compressed && let Some(literal) = self.logged_literal(logged, cell) {
+            return Some(literal);
+        }
+        self.key_literal(self.print_logged(logged, cell, &mut Vec::new()).ok()?)
+    }
+
     /// Prints a cell of the text protocol, from a session that has `utf8mb4` and the time zone UTC.
     ///
     /// # Errors

@@ -48,7 +48,8 @@ pub(super) struct Field {
     pub(super) treatment: Treatment,
     /// Whether the stream's old rows need the field's value.
     pub(super) identifies: bool,
-    pub(super) is_generated: bool,
+    /// The positions of the fields from which a generated column is computed.
+    pub(super) inputs: Vec<usize>,
 }
 
 pub(super) enum Treatment {
@@ -91,6 +92,10 @@ impl Definition {
 }
 
 impl Field {
+    pub(super) fn is_generated(&self) -> bool {
+        !self.inputs.is_empty()
+    }
+
     pub(super) fn is_copied(&self) -> bool {
         !matches!(self.treatment, Treatment::Skip)
     }
@@ -106,9 +111,9 @@ impl Field {
 
     pub(super) fn problem(&self, error: ValueError) -> Problem {
         let message = match error {
-            ValueError::NoPlaceholder if self.is_generated => {
-                "the binlog omits this generated column, as MariaDB can, and the copy needs its old value; give the \
-                 table a primary key, and do not use the column in a row condition"
+            ValueError::NoPlaceholder if self.is_generated() => {
+                "the binlog omits this generated column; set `binlog_row_image` to FULL in the server and in every \
+                 session, or exclude the column"
                     .to_owned()
             }
             ValueError::NoPlaceholder => {
@@ -174,12 +179,18 @@ impl Entry {
             exposure,
         } = self.treat_columns(common, &ruled, is_admitted || original.is_some());
         let columns = self.shape.columns.iter().zip(treatments);
-        let mut fields = Vec::from_iter(columns.map(|(column, treatment)| Field {
-            name: column.name.clone(),
-            codec: TextCodec::new(&column.r#type),
-            treatment,
-            identifies: true,
-            is_generated: !column.inputs.is_empty(),
+        let mut fields = Vec::from_iter(columns.map(|(column, treatment)| {
+            Field {
+                name: column.name.clone(),
+                codec: TextCodec::new(&column.r#type),
+                treatment,
+                identifies: true,
+                inputs: column
+                    .inputs
+                    .iter()
+                    .filter_map(|name| self.shape.position(name))
+                    .collect(),
+            }
         }));
 
         let mut table = describe(&self.shape, &fields);

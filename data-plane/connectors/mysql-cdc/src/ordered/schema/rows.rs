@@ -1,12 +1,12 @@
 //! Turns the binlog's rows into the stream's changes and cascades.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use towpath_cdc::TableId;
 use towpath_copy::cells;
-use towpath_copy::conditions::Question;
+use towpath_copy::conditions::{Filter, Question};
 use towpath_copy::messages::{Layout, Problem};
 use towpath_copy::source::RowChange;
 use towpath_mysql_ddl::shape::{IndexKind, is_same_name};
@@ -22,6 +22,7 @@ use super::foldings::Foldings;
 use super::server::Scope;
 use super::state::Entry;
 use super::tables::Tables;
+use crate::reselect::compute::{Computation, Variable};
 use crate::reselect::{Current, KeyColumn, Lookup, Reselected};
 
 /// The most table maps that are remembered. The server assigns a new ID whenever it reopens a table.
@@ -59,6 +60,8 @@ struct Row<'a> {
     new: &'a [Cell<'a>],
     /// The generated columns that the new cells lack.
     current: Current<'a>,
+    /// The generated columns that the old cells lack.
+    previous: Current<'a>,
 }
 
 #[derive(Debug)]
@@ -199,6 +202,9 @@ fn causes_cascades(rows: &Rows) -> bool {
 
 impl Row<'_> {
     fn changes(self, position: usize) -> bool {
+        if self.previous.covers(position) {
+            return self.previous.cell(position) != self.current.cell(position);
+        }
         self.new[position] != Cell::Absent && self.new[position] != self.old[position]
     }
 
@@ -207,7 +213,8 @@ impl Row<'_> {
         Self {
             old: &[],
             new: self.old,
-            current: Current::default(),
+            current: self.previous,
+            previous: Current::default(),
         }
     }
 }
@@ -229,15 +236,57 @@ impl Mapped {
         self.layout.is_some()
     }
 
-    /// Returns the copied generated columns that the rows lack. Without a key, the copy would need their old values too.
+    /// Returns how to compute the generated columns that the rows lack, if the copy needs an old value: to identify a row,
+    /// as in a table without a key, or to test the row condition.
+    pub(crate) fn computation(&self, rows: &Rows) -> Option<Computation<'_>> {
+        self.layout.as_ref()?;
+        let fields = &self.view.fields;
+        let is_omitted = |index: &usize| fields[*index].is_generated() && rows.omits(*index);
+        let is_tested = |index| {
+            let mut tests = self.view.filter.iter().flat_map(Filter::tests);
+            tests.any(|test| test.position == index)
+        };
+
+        let omitted = (0..fields.len()).filter(is_omitted);
+        let mut pending =
+            Vec::from_iter(omitted.filter(|&index| fields[index].is_copied() || is_tested(index)));
+        if !pending
+            .iter()
+            .any(|&index| fields[index].identifies || is_tested(index))
+        {
+            return None;
+        }
+
+        let mut needed = BTreeSet::new();
+        while let Some(index) = pending.pop() {
+            if needed.insert(index) && is_omitted(&index) {
+                pending.extend(&fields[index].inputs);
+            }
+        }
+        let mut variables = Vec::from_iter(needed.into_iter().map(|index| Variable {
+            index,
+            name: &fields[index].name,
+            codec: &fields[index].codec,
+            is_omitted: is_omitted(&index),
+        }));
+        // An expression can use any ordinary column, but only the generated columns before it.
+        variables.sort_by_key(|variable| variable.is_omitted);
+        Some(Computation {
+            table: &self.name,
+            variables,
+        })
+    }
+
+    /// Returns the copied generated columns that the rows lack, if their new values can be read by key.
     pub(crate) fn lookup(&self, rows: &Rows) -> Option<Lookup<'_>> {
         if self.layout.is_none() || self.view.table.key.is_empty() {
             return None;
         }
 
         let fields = || self.view.fields.iter().enumerate();
-        let is_omitted =
-            |(index, field): &(usize, &Field)| field.is_generated && field.is_copied() && rows.omits(*index);
+        let is_omitted = |(index, field): &(usize, &Field)| {
+            field.is_generated() && field.is_copied() && rows.omits(*index)
+        };
         let select =
             |(index, field): (usize, &Field)| (index, field.codec.select(&quote_identifier(&field.name)));
         let columns: Vec<_> = fields().filter(is_omitted).map(select).collect();
@@ -271,10 +320,16 @@ impl Mapped {
         let mut buffer = Vec::new();
         let mut number = 0;
         while let Ok(Some(image)) = rows.next_image() {
+            let current = match (is_update, number % 2) {
+                (true, 1) => reselected.after(number / 2),
+                (true, _) => reselected.computed_before(number / 2),
+                (false, _) => reselected.computed_before(number),
+            };
             let row = Row {
                 old: &[],
                 new: &self.cells(Some(&image)),
-                current: reselected.after(if is_update { number / 2 } else { number }),
+                current,
+                previous: Current::default(),
             };
             number += 1;
 
@@ -351,6 +406,7 @@ impl Mapped {
                 old: &old,
                 new: &new,
                 current: reselected.after(index),
+                previous: reselected.computed_before(index),
             };
             index += 1;
 

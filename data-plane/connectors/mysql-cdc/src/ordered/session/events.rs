@@ -20,6 +20,7 @@ use crate::losses::STATEMENT_ADVICE;
 use crate::ordered::group::{Group, HeldRows, MAX_XA_BYTES};
 use crate::ordered::schema::{Mapped, Reload};
 use crate::ordered::snapshot::place;
+use crate::reselect::compute::ComputeError;
 use crate::reselect::{Commit, ReselectError, Reselected, Reselector};
 use crate::stream::rollbacks::xa_id;
 use crate::stream::statements::reached_tables;
@@ -319,7 +320,7 @@ impl Session {
         if rows.omits_columns() {
             match Box::pin(self.reselect(&mapped, &rows)).await? {
                 Ok(values) => reselected = values,
-                Err(error) => unread = Some(reselect_problem(&error)),
+                Err(problem) => unread = Some(problem),
             }
         }
 
@@ -378,10 +379,19 @@ impl Session {
         Ok(())
     }
 
-    /// Reads the generated columns that MariaDB has omitted from updates.
-    async fn reselect(&mut self, mapped: &Mapped, rows: &Rows) -> Result<Result<Reselected, ReselectError>> {
-        let applies = self.server.settings.class == Class::MariaDb && rows.kind() == RowsKind::Update;
-        let Some(lookup) = applies.then(|| mapped.lookup(rows)).flatten() else {
+    /// Computes or reads the generated columns that MariaDB has omitted from updates and deletes.
+    async fn reselect(&mut self, mapped: &Mapped, rows: &Rows) -> Result<Result<Reselected, Problem>> {
+        if self.server.settings.class != Class::MariaDb || rows.kind() == RowsKind::Write {
+            return Ok(Ok(Reselected::default()));
+        }
+        if let Some(computation) = mapped.computation(rows) {
+            let reselector = Reselector::reuse_or_open(&mut self.reselector, self.server.connect()).await?;
+            let values = reselector.compute(&computation, rows).await?;
+            return Ok(values.map_err(|error| compute_problem(&error)));
+        }
+
+        let is_update = rows.kind() == RowsKind::Update;
+        let Some(lookup) = is_update.then(|| mapped.lookup(rows)).flatten() else {
             return Ok(Ok(Reselected::default()));
         };
 
@@ -393,7 +403,8 @@ impl Session {
             Commit::At(file, position)
         };
         let reselector = Reselector::reuse_or_open(&mut self.reselector, self.server.connect()).await?;
-        reselector.select(&lookup, rows, commit).await
+        let values = reselector.select(&lookup, rows, commit).await?;
+        Ok(values.map_err(|error| reselect_problem(&error)))
     }
 
     /// Ends a group whose rows have all been sent.
@@ -418,6 +429,19 @@ impl Session {
         self.note_boundary();
         Ok(())
     }
+}
+
+fn compute_problem(error: &ComputeError) -> Problem {
+    let reason =
+        format!("MariaDB has omitted a generated column from a change, and it cannot be computed: {error}");
+    let fix = match error {
+        ComputeError::Input(_) => "set `binlog_row_image` to FULL in the server and in every session",
+        ComputeError::TooLarge => "raise the server's `max_allowed_packet`, or exclude the generated columns",
+        ComputeError::Query(_) | ComputeError::Expression(_) => {
+            "if this recurs, exclude the generated columns, and do not use them in a row condition"
+        }
+    };
+    Problem::new(reason, fix)
 }
 
 fn reselect_problem(error: &ReselectError) -> Problem {
