@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{TryFutureExt, try_join};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use towpath_cdc::TableId;
 use towpath_cdc::filter::Filters;
 use towpath_connect::{ConnectorError, Finding, Result};
@@ -29,6 +29,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 const MAX_ATTEMPTS: u32 = 5;
 /// A periodic check is repeated no sooner than this multiple of its checksum's duration.
 const PAUSE_FACTOR: u32 = 20;
+/// The longest time for which the stream waits to check a transaction for DDL, after such a check has found none.
+const MAX_DDL_CHECK_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause between surveys while a table waits for something that the checksum does not show.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
@@ -110,6 +112,8 @@ pub(super) struct Checks {
     interval: Duration,
     changed_at: Instant,
     surveyed_at: Instant,
+    /// The earliest time of the next check for [possible DDL](Self::cover_possible_ddl).
+    ddl_check_at: Instant,
 }
 
 impl Checks {
@@ -127,6 +131,7 @@ impl Checks {
             interval,
             changed_at: now,
             surveyed_at: now,
+            ddl_check_at: now,
         })
     }
 
@@ -186,6 +191,23 @@ impl Checks {
         }
         self.await_visible(xid).await?;
         self.run().await
+    }
+
+    /// Like [`Self::cover`], for a transaction that may have had DDL. A check that finds no change delays the next one, so
+    /// that an application that constantly creates temporary tables does not keep the server busy with checks. One check
+    /// covers all transactions that have committed meanwhile.
+    pub(super) async fn cover_possible_ddl(&mut self, xid: u32) -> Result<()> {
+        if self.moment.horizon.sees(xid) {
+            return Ok(());
+        }
+        sleep_until(self.ddl_check_at).await;
+
+        let began = Instant::now();
+        self.cover(xid).await?;
+        if self.changed_at < began {
+            self.ddl_check_at = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(MAX_DDL_CHECK_PAUSE);
+        }
+        Ok(())
     }
 
     /// Waits until new queries see this streamed transaction.

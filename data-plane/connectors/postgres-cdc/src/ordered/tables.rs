@@ -38,6 +38,8 @@ pub(super) struct Tracked {
     /// The versions of the columns at the last check that the stream has passed. `None` until it has passed one in this
     /// generation. The table has neither changes nor loads until then, so a load supplies what is skipped.
     pub(super) settled: Option<Vec<u64>>,
+    /// The last transaction that changed the table's name, schema or owner. Not stored.
+    name_version: u64,
     /// The partitions that may have lost rows, until the stream has passed their last change.
     pub(super) lost: BTreeSet<u64>,
     /// The transactions that a load must see, because this run may not stream their changes. They wrote to the table
@@ -120,6 +122,17 @@ impl Tables {
         self.tracked.keys().copied().collect()
     }
 
+    /// The tables that transaction `xid` may have rewritten, or renamed to replace another. `horizon` is that of the
+    /// applied catalog, and sees the transaction.
+    pub(super) fn redefined_by(&self, xid: u32, horizon: &Horizon) -> impl Iterator<Item = u32> {
+        // A subtransaction has a higher ID than its parent.
+        let is_since = move |other: u32| other.wrapping_sub(xid).cast_signed() >= 0 && horizon.sees(other);
+        self.tracked.iter().filter_map(move |(oid, tracked)| {
+            let is_renamed = u32::try_from(tracked.name_version).is_ok_and(is_since);
+            (tracked.withheld.is_none() && (tracked.settled.is_none() || is_renamed)).then_some(*oid)
+        })
+    }
+
     /// The table's definition in the stream.
     pub(super) fn message(&self, oid: u32) -> Option<Table> {
         let (definition, tracked) = self.get(oid)?;
@@ -190,11 +203,12 @@ impl Tables {
             } else if tracked.condition != previous {
                 Need::Generation("its row condition changed")
             } else if was_withheld && tracked.withheld.is_none() {
-                Need::Generation("it is no longer withheld")
+                Need::Generation("it is no longer parked")
             } else {
                 tracked.compare(definition, &reading.definitions.types, empty)
             };
 
+            tracked.name_version = definition.surveyed.fingerprint().name_version;
             tracked.print = print;
             self.demand(oid, need);
         }
@@ -319,7 +333,7 @@ impl Tracked {
             |one: &Storage| ![0, one.oid].contains(&one.file) && !self.has_partition(one.oid);
 
         if self.withheld.is_some() {
-            Need::Generation("it is withheld")
+            Need::Generation("it is parked")
         } else if old.publication != new.publication {
             Need::Generation("the publication may have omitted some of its changes")
         } else if comparison.has_new_key() {

@@ -150,6 +150,32 @@ async fn any_transaction_may_have_changed_a_table_that_left_the_publication() {
 }
 
 #[tokio::test]
+async fn transaction_names_the_table_that_it_rewrites_or_replaces() {
+    let mut database = Database::create(TABLES).await;
+    database
+        .sql("CREATE TABLE spare (LIKE t INCLUDING ALL); CREATE TABLE other (LIKE t INCLUDING ALL)")
+        .await;
+    let mut follower = Follower::start(&mut database).await;
+    follower.assert_equal(&mut database).await;
+
+    for (ddl, is_named) in [
+        ("CREATE TEMPORARY TABLE scratch ON COMMIT DROP AS TABLE t", false),
+        ("ALTER TABLE t ALTER v TYPE bigint USING v + 1", true),
+        ("DROP TABLE t; ALTER TABLE spare RENAME TO t", true),
+        ("ALTER TABLE t RENAME TO old; ALTER TABLE other RENAME TO t", true),
+        (
+            "CREATE TABLE new (LIKE t INCLUDING ALL); DROP TABLE t; ALTER TABLE new RENAME TO t",
+            true,
+        ),
+    ] {
+        database.sql(&format!("UPDATE u SET v = v - 1; {ddl}")).await;
+        follower.assert_equal(&mut database).await;
+        assert_eq!(follower.replica("t").skips > 0, is_named, "{ddl}");
+        assert_eq!(follower.replica("u").skips, 0, "{ddl}");
+    }
+}
+
+#[tokio::test]
 async fn source_replays_without_loads_and_reloads_after_a_lost_slot_or_publication() {
     let mut database = Database::create(TABLES).await;
     let mut follower = Follower::start(&mut database).await;

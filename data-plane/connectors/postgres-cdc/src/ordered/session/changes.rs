@@ -17,6 +17,10 @@ use crate::ordered::tables::Need;
 
 /// Rows share allocations of this size.
 const BUFFER_BYTES: usize = 64 << 10;
+/// The size above which a commit record may belong to DDL, which the server does not send. The record of an ordinary
+/// transaction has 48 bytes, and 4 more for each savepoint. DDL adds 16 for each catalog cache entry that it invalidates,
+/// and dropping, rewriting or replacing a table invalidates more than 20.
+const MAX_PLAIN_COMMIT_BYTES: u64 = 256;
 const INCOMPLETE: Need = Need::Generation("a change lacks a value");
 
 /// The tables that the server has announced, and the open transaction.
@@ -31,6 +35,8 @@ pub(super) struct Relations {
     /// A version of the tables, and those of them whose changes the server does not send.
     unlogged: (u64, Vec<u32>),
     xid: u32,
+    /// Where the transaction's commit record starts.
+    commit: u64,
     has_changes: bool,
     buffer: BytesMut,
     deferred: Deferred,
@@ -112,6 +118,9 @@ impl Session {
             Message::Begin { final_lsn, xid, .. } => self.begin(final_lsn, xid).await?,
             Message::Commit { end_lsn, time } => {
                 if self.relations.has_changes {
+                    if end_lsn.0.saturating_sub(self.relations.commit) > MAX_PLAIN_COMMIT_BYTES {
+                        Box::pin(self.include_ddl()).await?;
+                    }
                     self.skip_unlogged_tables();
                 }
                 self.writer.commit(end_lsn.0, time);
@@ -162,8 +171,22 @@ impl Session {
         self.store_tables();
         self.checks.note_streamed(xid);
         self.relations.xid = xid;
+        self.relations.commit = commit.0;
         // A commit record can start exactly where the previous one ends.
         self.writer.begin(commit.0 + 1, xid.into())
+    }
+
+    /// Adds the catalog's changes to the open transaction, and names the tables that its DDL may have rewritten or
+    /// replaced. The sinks then show its row changes only together with those tables' reloads.
+    async fn include_ddl(&mut self) -> Result<()> {
+        self.checks.cover_possible_ddl(self.relations.xid).await?;
+        self.send_latest().await?;
+        // An earlier transaction may have carried the catalog, if the stream lags behind the check.
+        let horizon = &self.checks.moment.horizon;
+        for oid in self.tables.redefined_by(self.relations.xid, horizon) {
+            self.writer.skip(oid.into());
+        }
+        Ok(())
     }
 
     /// Tells the sinks that the open transaction may have changed the tables whose changes the server does not send.
