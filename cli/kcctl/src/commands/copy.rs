@@ -93,7 +93,7 @@ pub(super) fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
             Some(state),
             rows(table),
             table.remaining_ms.map(remaining),
-            table.behind_since_ms.and_then(behind_since),
+            stopped_since(table),
             restarts(table),
             problem(table),
             changes(table),
@@ -110,10 +110,16 @@ pub(super) fn seconds(millis: u64) -> String {
     format!("{}.{} s", millis / 1000, millis % 1000 / 100)
 }
 
-fn behind_since(millis: i64) -> Option<String> {
-    let time = chrono::DateTime::from_timestamp_millis(millis)?;
+/// Since when a table has taken no changes.
+fn stopped_since(table: &CopyTable) -> Option<String> {
+    let time = chrono::DateTime::from_timestamp_millis(table.behind_since_ms?)?;
     let time = time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true);
-    Some(format!("behind since {time}"))
+    let condition = if table.state == PARKED {
+        "parked"
+    } else {
+        "waiting"
+    };
+    Some(format!("{condition} since {time}"))
 }
 
 fn remaining(millis: u64) -> String {

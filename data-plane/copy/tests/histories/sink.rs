@@ -250,7 +250,7 @@ async fn tables_wait_for_a_parked_one_after_a_lost_slot_until_it_is_excluded() {
     );
     pipeline.run_for(10);
     assert_eq!(pipeline.row_counts(), [1, 1]);
-    assert!(pipeline.problems()[1].starts_with("table \"b\" is held until table \"a\""));
+    assert!(pipeline.problems()[1].starts_with("table \"b\" is waiting for table \"a\""));
 
     pipeline.write(|database| database.toggle_filter(A));
     pipeline.run_for(10);

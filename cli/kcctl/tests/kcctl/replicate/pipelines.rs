@@ -84,7 +84,7 @@ Target:
   Behind:        unknown
   Verification:  1970-01-01T00:00:00.000Z  Equal: 0 row(s) were compared (only public.t0000)
   Tables:        1 parked, 1 loading, 1998 live
-    public.t1999:  PARKED  behind since 1970-01-02T00:00:00Z  a view uses it; drop the view
+    public.t1999:  PARKED  parked since 1970-01-02T00:00:00Z  a view uses it; drop the view
     public.t1000:  LOADING  300/~900 rows  about 3 min left  started over 2 times: its key has changed
     public.t0000:  LIVE
 ";

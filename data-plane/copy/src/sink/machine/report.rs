@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::ledger::Ledger;
 use crate::keys::shell_word;
-use crate::messages::{LoadRequest, Name, ResumableLoad, ScanState, StagingPhase, StreamState};
+use crate::messages::{LoadRequest, Name, ResumableLoad, ScanState, StagingPhase, StreamState, Tie};
 use crate::sink::settings::Settings;
 use crate::sink::state::{Status, TableCopy, name_of};
 use crate::sink::tables::Tables;
@@ -35,6 +35,8 @@ const MAX_NAMES: usize = 3;
 pub(super) struct Reporting {
     /// The cached table list of the report. `None` if it must be rebuilt.
     tables: Option<Arc<[TableReport]>>,
+    /// The committed ties when `tables` was built. Ties can merge without a change of any table.
+    ties: Vec<Tie>,
     row_counts_due_at: Option<Instant>,
     last: CopyReport,
     paused_until: Option<Instant>,
@@ -61,7 +63,7 @@ enum Cause<'a> {
         fix: &'a str,
     },
     Reload(&'a str),
-    Held(&'a str),
+    Held,
     /// Ready to take changes, but [tied](super::ties) to this table, which is not.
     Waiting(&'a Name),
     /// A first load with `copy.replaces`.
@@ -115,7 +117,7 @@ impl Reporting {
             status if status == before.status() && reason == before.reason() => {}
             Status::Parked => warn!(%table, reason, "table parked"),
             Status::Loading if reason.is_empty() => {}
-            Status::Loading if !after.needs_load() => info!(%table, "table is catching up"),
+            Status::Loading if !after.needs_load() => info!(%table, "table is waiting"),
             Status::Loading => info!(%table, reason, "table needs a load"),
             Status::Live => info!(%table, "table is live"),
             Status::Released => info!(%table, "table is no longer copied"),
@@ -135,13 +137,17 @@ impl Reporting {
         if self.row_counts_due_at.take_if(|due_at| *due_at <= now).is_some() {
             self.tables = None;
         }
+        if self.ties != ledger.committed().ties {
+            self.ties.clone_from(&ledger.committed().ties);
+            self.tables = None;
+        }
         if self.due_at().is_some_and(|due_at| now < due_at) {
             // Repeat the whole last report, because the source must not see a new sequence with an old table list.
             return self.last.clone();
         }
 
         let tables = self.tables.get_or_insert_with(|| {
-            let tables: Arc<[_]> = ledger.tables().all_committed().filter_map(table_report).collect();
+            let tables = table_reports(ledger);
             let hundreds = u32::try_from(tables.len() / 100).unwrap_or(u32::MAX);
             self.paused_until = Some(now + PAUSE_PER_HUNDRED_TABLES * hundreds);
             tables
@@ -243,19 +249,18 @@ impl Cause<'_> {
                 return Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, fix);
             }
             Self::Reload(reason) => (Severity::Degraded, format!("{subject} being reloaded: {reason}")),
-            Self::Held(reason) => (
-                Severity::Degraded,
-                format!("{subject} behind the other tables: {reason}"),
-            ),
-            Self::Waiting(awaited) => (
+            Self::Held => (
                 Severity::Degraded,
                 format!(
-                    "{subject} held until table \"{awaited}\" can take changes, so that readers see whole transactions"
+                    "{subject} waiting for an index build, a merge or another table, or applying queued changes"
                 ),
             ),
+            Self::Waiting(awaited) => (Severity::Degraded, format!("{subject} {}", waiting_for(awaited))),
             Self::Takeover => (
                 Severity::Degraded,
-                format!("{subject} being loaded; any earlier topic-per-table copy is stale until then"),
+                format!(
+                    "{subject} being loaded; any earlier topic-per-table copy gets no updates until then"
+                ),
             ),
             Self::FirstLoad => (
                 Severity::Notice,
@@ -354,7 +359,7 @@ fn cause_of(table: &TableCopy) -> Option<Cause<'_>> {
         });
     }
     if table.hold.visible != 0 && !table.needs_load() {
-        return Some(Cause::Held(table.reason()));
+        return Some(Cause::Held);
     }
     let cause = table
         .visible
@@ -377,6 +382,23 @@ fn subject(mut names: Vec<&Name>) -> String {
         count if count <= MAX_NAMES => format!("tables {listed} are"),
         count => format!("tables {listed} and {} more are", count - MAX_NAMES),
     }
+}
+
+fn waiting_for(awaited: &Name) -> String {
+    format!("waiting for table \"{awaited}\", so that readers see whole transactions")
+}
+
+/// The report's table list. The reason of a table that waits only for another names that table.
+fn table_reports(ledger: &Ledger) -> Arc<[TableReport]> {
+    let awaited = awaited_tables(ledger);
+    let reports = ledger.tables().all_committed().filter_map(|table| {
+        let mut report = table_report(table)?;
+        if let Some(name) = awaited.get(&table.progress.number) {
+            report.reason = waiting_for(name);
+        }
+        Some(report)
+    });
+    reports.collect()
 }
 
 fn table_report(table: &TableCopy) -> Option<TableReport> {

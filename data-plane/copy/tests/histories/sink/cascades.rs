@@ -135,13 +135,13 @@ async fn descendants_of_a_parked_table_become_live_under_constant_cascades_only_
         pipeline.produce(ALL);
         pipeline.consume(ALL);
         if atomicity == Atomicity::None {
-            assert!(pipeline.problems()[1].starts_with("tables \"c\", \"d\" are behind the other tables"));
+            assert!(pipeline.problems()[1].starts_with("tables \"c\", \"d\" are waiting for an index build"));
             pipeline.cascade_until(|report| report == [true, false, true, true]);
             pipeline.write(|database| database.alter(C).generation += 1);
             pipeline.cascade_until(|report| report == [true, false, true, true]);
         } else {
             assert!(
-                pipeline.problems()[1].starts_with("tables \"a\", \"c\", \"d\" are held until table \"b\"")
+                pipeline.problems()[1].starts_with("tables \"a\", \"c\", \"d\" are waiting for table \"b\"")
             );
             pipeline.run_for(60);
             assert_eq!(pipeline.row_counts(), [1; 4]);

@@ -147,8 +147,12 @@ async fn tables_wait_for_a_locked_table_only_if_they_share_a_transaction() {
         pipeline.problems(),
         [
             "table \"a\" is parked: it is blocked: unblock it",
-            "table \"b\" is held until table \"a\" can take changes, so that readers see whole transactions"
+            "table \"b\" is waiting for table \"a\", so that readers see whole transactions"
         ]
+    );
+    assert_eq!(
+        pipeline.report(0).unwrap().tables[1].reason,
+        "waiting for table \"a\", so that readers see whole transactions"
     );
 
     pipeline.restart_sink();
@@ -337,7 +341,7 @@ async fn adoption_waits_for_a_parked_table() {
         pipeline.problems(),
         [
             "table \"a\" is parked: it is blocked: unblock it",
-            "table \"b\" is held until table \"a\" can take changes, so that readers see whole transactions"
+            "table \"b\" is waiting for table \"a\", so that readers see whole transactions"
         ]
     );
 

@@ -277,10 +277,7 @@ fn define(
 
     let entry = tables.edit(key)?;
     if std::mem::replace(&mut entry.is_withheld, withheld.is_some()) != withheld.is_some() {
-        entry.reload(
-            Reload::Generation,
-            "its changes are not sent while it is withheld",
-        );
+        entry.reload(Reload::Generation, "its changes are not sent while it is parked");
     }
     if std::mem::replace(&mut entry.is_blocked, block.is_some()) != block.is_some() {
         entry.reload(
