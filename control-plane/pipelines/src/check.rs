@@ -81,6 +81,8 @@ pub(crate) struct Checker<'a> {
     may_adopt_released: bool,
     /// Whether the new source's generated slot is missing. Only a removal drops it, not a loss of Towpath's state.
     lacks_slot: bool,
+    /// Whether a new pipeline copies the default schema because its request selects no tables.
+    lacks_selection: bool,
     /// The connector and message of each warning that the pipeline has without the requested change.
     known: BTreeSet<(String, String)>,
     /// The columns named like secrets that the pipeline copies without the requested change.
@@ -101,6 +103,7 @@ impl<'a> Checker<'a> {
             occupied: Severity::Error,
             may_adopt_released: false,
             lacks_slot: false,
+            lacks_selection: false,
             known: BTreeSet::new(),
             known_secrets: Vec::new(),
         }

@@ -18,6 +18,26 @@ use crate::translation::decode_definitions;
 /// How long to wait for a commit that reveals another running sink. Even an idle sink commits every second.
 const OBSERVATION_TIME: Duration = Duration::from_secs(3);
 const MAX_LISTED_TABLES: usize = 10;
+/// The key of the warning about the tables that the earlier pipeline did not select.
+pub const UNSELECTED: &str = "table.include.list";
+/// A sink rewrites its state with every commit, so it does not store a longer include list.
+const MAX_STORED_INCLUSIONS: usize = 32;
+/// Starts the expression that matches the tables outside an include list. The other expressions start with flags.
+const OUTSIDE_PREFIX: &str = "(?!";
+
+/// Returns the expressions that a target stores for the tables that a source omits: the `exclusions`, and one for the
+/// tables that no inclusion matches. With too many inclusions, that one matches every table.
+pub fn omitted_tables(exclusions: &[String], inclusions: &[String]) -> Vec<String> {
+    let outside = match inclusions.len() {
+        0 => None,
+        1..=MAX_STORED_INCLUSIONS => {
+            let groups = Vec::from_iter(inclusions.iter().map(|text| format!("(?i:{text})")));
+            Some(format!("{OUTSIDE_PREFIX}(?:{})$).*", groups.join("|")))
+        }
+        _ => Some(format!("{OUTSIDE_PREFIX}$).*")),
+    };
+    exclusions.iter().cloned().chain(outside).collect()
+}
 
 /// Identifies a source server. Includes the address, because clones (and MariaDB servers by default) share one `identity`.
 /// Targets store the result, and `towpath-pipelines` computes it too, so the formula cannot change.
@@ -45,8 +65,8 @@ pub fn requested(config: &ConfigMap) -> Option<Adopter> {
 }
 
 /// Returns the source names of the `tables` that `stored` lists as copies from this source, and adds a warning for
-/// [`CHECK_FINGERPRINT`] if the sink can adopt them, and one for [`CHECK_RELEASED`] if their pipeline was removed. `later`
-/// rereads the state, to detect another running sink.
+/// [`CHECK_FINGERPRINT`] if the sink can adopt them, and one for [`CHECK_RELEASED`] if their pipeline was removed. A warning
+/// for [`UNSELECTED`] names the tables that the earlier selection omitted. `later` rereads the state, to detect another running sink.
 ///
 /// # Errors
 /// If `later` fails.
@@ -110,12 +130,11 @@ pub async fn find_own<E>(
 
     if is_same_source {
         let earlier = Vec::from_iter(state.tables.iter().filter(is_from_source));
-        let forgotten = secrets::find_forgotten(&earlier, &state.stream.exclusions, &adopter.definitions);
-        warnings.extend(
-            forgotten
-                .into_iter()
-                .map(|message| ConfigWarning::new(ORDERED, message)),
-        );
+        warnings.extend(secrets::find_forgotten(
+            &earlier,
+            &state.stream.exclusions,
+            &adopter.definitions,
+        ));
     }
 
     if !own.is_empty() {
@@ -143,14 +162,22 @@ pub async fn find_own<E>(
 
 /// Returns the end of the warning, which lists the tables that are not adopted, such as those that the source has dropped.
 fn describe_leftovers(names: &[String]) -> String {
-    let listed = match names.len() {
-        0 => return String::new(),
-        1..=MAX_LISTED_TABLES => names.join(", "),
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(
+        "; these earlier copies are not adopted, and stay in the target without updates: {}",
+        listed(names)
+    )
+}
+
+fn listed(names: &[String]) -> String {
+    match names.len() {
+        0..=MAX_LISTED_TABLES => names.join(", "),
         count => format!(
             "{} and {} more",
             names[..MAX_LISTED_TABLES].join(", "),
             count - MAX_LISTED_TABLES
         ),
-    };
-    format!("; these earlier copies are not adopted, and stay in the target without updates: {listed}")
+    }
 }

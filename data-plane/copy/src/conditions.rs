@@ -15,7 +15,7 @@ pub use self::collations::{Collation, Question, Questions};
 pub use self::filter::{Dialect, Filter, Operand, OperandType, Test, ToSql};
 pub use self::probes::{PROBE_TIMEOUT, PROBES_DEADLINE, Probe};
 use self::syntax::Rule;
-use crate::keys::{ORDERED, WHERE};
+use crate::keys::{ORDERED, WHERE, shell_word};
 use crate::messages::{Problem, Table};
 
 /// A table's filter as an offset stores it: the checksums of the schema and the name that matched a rule, and the
@@ -81,6 +81,13 @@ impl Conditions {
         };
 
         let rule = self.rules.iter().find(|rule| checksum(&rule.table) == origin);
+        let renamed = rule.map_or_else(String::new, |rule| {
+            format!(
+                ". If \"{}\" was renamed or dropped, also {}",
+                rule.name(),
+                removal_advice(rule)
+            )
+        });
         let origin = rule.map_or_else(
             || "a table that was filtered".to_owned(),
             |rule| format!("the filtered table \"{}\"", rule.name()),
@@ -89,7 +96,7 @@ impl Conditions {
             format!("it can have rows of {origin}, but has no row condition"),
             format!(
                 "give it a rule in `{WHERE}` (`--where`), or exclude it; to copy all its rows, give it a condition \
-                 that they all meet, such as `id IS NOT NULL`"
+                 that they all meet, such as `id IS NOT NULL`{renamed}"
             ),
         ))
     }
@@ -112,11 +119,10 @@ impl Conditions {
                 .filter(|(schema, table)| rule.applies_to(schema, table));
             let problem = match (named.next(), named.next()) {
                 (Some(_), None) => return None,
-                (None, _) => {
-                    "is not among the copied tables; correct the name, including its letter case, or \
-                              remove the condition"
-                        .to_owned()
-                }
+                (None, _) => format!(
+                    "is not among the copied tables; correct the name, including its letter case, or {}",
+                    removal_advice(rule)
+                ),
                 (Some((first, table)), Some((second, _))) => {
                     format!("is ambiguous; write `{first}.{table}` or `{second}.{table}`")
                 }
@@ -128,6 +134,13 @@ impl Conditions {
         };
         self.rules.iter().filter_map(check).collect()
     }
+}
+
+fn removal_advice(rule: &Rule) -> String {
+    format!(
+        "remove its condition: omit its `--where`, and add `--remove-where {}` if the pipeline has stored it",
+        shell_word(&rule.name())
+    )
 }
 
 fn checksum(text: &str) -> u32 {

@@ -4,23 +4,25 @@
 //! Hidden data is *lost* if its table or column has disappeared from its name between two reads of the catalog. It may
 //! have had any name meanwhile, so a table that has appeared in that time is suspected unless it is clearly unrelated.
 
+mod names;
+
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
+use self::names::{is_named_after, is_replacement};
+pub use self::names::{keeps_exclusion, stems};
 use crate::keys::shell_word;
 use crate::messages::{Problem, Secrets, Table};
 
-/// The words that are added to a table's name to name a backup or a replacement.
-const AFFIXES: [&str; 22] = [
-    "archive", "archived", "backup", "bak", "bk", "bkp", "bkup", "copy", "del", "deleted", "gho", "new",
-    "next", "old", "orig", "original", "prev", "shadow", "snapshot", "staging", "temp", "tmp",
-];
+/// How many dropped tables a source remembers, so that it recognizes a recreated one.
+pub const MAX_DEPARTED: usize = 64;
+/// A table with fewer columns is too often a part of an unrelated one.
+const MIN_DISTINCTIVE_COLUMNS: usize = 3;
 
 /// The names of a table and of all its columns, including the hidden ones.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Outline {
     schema: String,
     table: String,
-    stems: Vec<String>,
     columns: Vec<String>,
     /// A hash of each column's type, or nothing if the types are unknown.
     types: Vec<u64>,
@@ -31,7 +33,6 @@ impl Outline {
         Self {
             schema: schema.to_owned(),
             table: table.to_owned(),
-            stems: stems(table),
             columns: columns.into_iter().map(Into::into).collect(),
             types: Vec::new(),
         }
@@ -94,23 +95,69 @@ impl Outline {
             && !self.types.starts_with(&original.types)
     }
 
-    /// Whether the table looks like a backup of an excluded one: it has only columns of `excluded`, including one that
-    /// is not common. `orders` is no backup of `orders_audit`, which is named after it.
+    /// Whether the table looks like a backup of an excluded one, and shares a column with it that is not common.
+    /// `orders` is no backup of `orders_audit`, which is named after it.
     pub fn is_backup_of(&self, excluded: &Self, is_common: impl Fn(&str) -> bool) -> bool {
-        self.count_shared(excluded) == self.columns.len()
+        let mut shared = self.columns.iter().filter(|own| excluded.position(own).is_some());
+        self.has_columns_of(excluded)
             && !excluded.table.contains(&self.table)
-            && !self.columns.iter().all(|column| is_common(column))
+            && !shared.all(|column| is_common(column))
     }
 
-    /// Whether the table can have the rows of `original`, whose row condition reads the `tested` columns. Unrelated
-    /// tables often share such a column, so one with an unrelated name must not have any column of its own.
+    /// Whether the table can have the rows of `original`, whose row condition reads the `tested` columns.
     pub fn may_have_rows_of(&self, original: &Self, tested: &[String]) -> bool {
         if self.is_namesake(original) {
             return 2 * self.count_shared(original) >= self.columns.len();
         }
         !tested.is_empty()
             && tested.iter().all(|column| self.position(column).is_some())
-            && self.count_shared(original) == self.columns.len()
+            && self.has_columns_of(original)
+    }
+
+    /// Whether the table can be a backup of `original`, all of whose columns are hidden because it has the rows of an
+    /// excluded table. Sharing some of them, such as `id`, is no evidence.
+    pub fn may_be_copy_of(&self, original: &Self, is_lost: bool) -> bool {
+        self.is_namesake(original)
+            || self.has_columns_of(original)
+            || (is_lost && !self.is_unrelated(original))
+    }
+
+    /// Whether the table is a replacement or a partition of `model`, which explains its resemblance to `original`.
+    pub fn is_modeled_on(&self, model: &Self, original: &Self) -> bool {
+        let shared = self.count_shared(model);
+        let mut suspicious = self.columns.iter().filter(|own| original.position(own).is_some());
+        if model.table == original.table
+            || 2 * shared <= self.columns.len()
+            || !suspicious.all(|column| model.position(column).is_some())
+        {
+            return false;
+        }
+
+        if self.is_namesake(original) {
+            return self.replaces(model);
+        }
+        let suffix = self.table.strip_prefix(&model.table);
+        let is_named_like_partition =
+            suffix.is_some_and(|suffix| suffix.starts_with('_')) && !self.table.contains(&original.table);
+        self.is_namesake(model)
+            || (shared == model.columns.len()
+                && (is_named_like_partition || shared > self.count_shared(original)))
+    }
+
+    /// Whether the table is `model` after it was recreated, or is the shadow table that will take its name.
+    pub fn replaces(&self, model: &Self) -> bool {
+        self.schema == model.schema
+            && is_replacement(&self.table, &model.table)
+            && 2 * self.count_shared(model) > self.columns.len()
+    }
+
+    /// Whether the table has only columns of `original`, or all of them and a few more, such as the time of a backup.
+    fn has_columns_of(&self, original: &Self) -> bool {
+        let shared = self.count_shared(original);
+        shared == self.columns.len()
+            || (shared == original.columns.len()
+                && shared >= MIN_DISTINCTIVE_COLUMNS
+                && 2 * shared > self.columns.len())
     }
 
     /// The indexes of the columns that `original` lacks.
@@ -120,7 +167,7 @@ impl Outline {
     }
 
     fn is_namesake(&self, original: &Self) -> bool {
-        self.table == original.table || self.stems.contains(&original.table)
+        is_named_after(&self.table, &original.table)
     }
 
     fn position(&self, column: &str) -> Option<usize> {
@@ -140,31 +187,6 @@ impl Secrets {
     pub fn into_option(self) -> Option<Self> {
         (self != Self::default()).then_some(self)
     }
-}
-
-/// Returns the names of the tables that `table` is named after, such as `users` for `users_backup_2027`.
-pub fn stems(table: &str) -> Vec<String> {
-    let is_affix = |word: &&&str| {
-        let word = word.trim_end_matches(|character: char| character.is_ascii_digit());
-        ["", "v"].contains(&word) || AFFIXES.iter().any(|affix| affix.eq_ignore_ascii_case(word))
-    };
-    let words: Vec<_> = table.split('_').collect();
-    let leading = words.iter().take_while(is_affix).count();
-    let trailing = words.iter().rev().take_while(is_affix).count();
-
-    let mut stems = Vec::new();
-    for start in 0..=leading {
-        let ends = (words.len() - trailing).max(start + 1)..=words.len();
-        stems.extend(ends.map(|end| words[start..end].join("_")));
-    }
-    stems.retain(|stem| !stem.is_empty() && stem != table);
-    stems
-}
-
-/// Whether an excluded table stays hidden after this rename. It does not if it was prepared to replace the table whose
-/// name it takes, as when `orders_new` becomes `orders`.
-pub fn keeps_exclusion(from: &str, to: &str) -> bool {
-    !stems(from).iter().any(|stem| stem == to)
 }
 
 /// Returns why a table is withheld, if it has exposed columns. Each is given as its name, and as the qualified name
@@ -244,10 +266,11 @@ mod tests {
     }
 
     #[test]
-    fn backup_of_an_excluded_table_has_an_uncommon_column_and_none_of_its_own() {
+    fn backup_of_an_excluded_table_has_its_columns_including_an_uncommon_one() {
         let excluded = outline("s keys_audit id token at");
         for (table, expected) in [
             ("s saved id token", true),
+            ("s saved id token at saved_at", true),
             ("s visits id at", false),
             ("s invitations id token sender", false),
             ("s keys id token", false),
@@ -264,6 +287,8 @@ mod tests {
             ("s saved id status", true),
             ("s orders_bak id total at", true),
             ("s totals id total", false),
+            ("s orders_backup_jan id status total at", true),
+            ("s saved id status total at", true),
             ("s jobs id status name", false),
         ] {
             let found = outline(table).may_have_rows_of(&orders, &["status".to_owned()]);
@@ -272,18 +297,28 @@ mod tests {
     }
 
     #[test]
-    fn only_the_words_of_backups_are_removed_from_a_name() {
-        for name in [
-            "api_keys_old",
-            "_api_keys_gho",
-            "tmp_api_keys",
-            "api_keys_BAK2_2027_01",
-            "api_keys_v2",
+    fn replacement_or_partition_is_modeled_on_its_own_table() {
+        let users = outline("s users id name email at");
+        for (table, model, expected) in [
+            (
+                "s _products_new id name price at",
+                "s products id name price at",
+                true,
+            ),
+            ("s p2 id name price at", "s products id name price at", true),
+            ("s brands id name", "s brands id name", true),
+            ("s brands_p2 id name", "s brands id name", true),
+            ("s _users2_new id name", "s users2 id name", true),
+            ("s saved id name", "s brands id name", false),
+            ("s brands id name email", "s brands id name", false),
+            ("s users_bak_2 id name", "s users_bak id name", false),
+            ("s users_new id name", "s users id name", false),
         ] {
-            assert!(stems(name).contains(&"api_keys".to_owned()), "{name}");
-        }
-        for name in ["api_keys", "api_keys_usage", "old", "_", ""] {
-            assert_eq!(stems(name), [""; 0], "{name}");
+            assert_eq!(
+                outline(table).is_modeled_on(&outline(model), &users),
+                expected,
+                "{table}"
+            );
         }
     }
 }

@@ -9,11 +9,12 @@ use towpath_types::{ConnectorConfig, references};
 
 use super::{Checker, SLOT, Severity, Stage};
 use crate::cluster::ClusterError;
-use crate::compare;
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Code, Finding, listed};
 use crate::shaping::RuleKind;
+use crate::tables::INCLUDE_LIST;
 use crate::validation::Validation;
+use crate::{compare, derived};
 
 const ADOPTION_LOSS: &str = "The reload deletes rows that were written to the copy since, as after a cutover";
 
@@ -23,6 +24,10 @@ impl Checker<'_> {
         pipeline: &mut Pipeline,
         if_occupied: Severity,
     ) -> Result<(), ClusterError> {
+        self.lacks_selection = self.stage == Stage::New
+            && pipeline.has_default_tables
+            && !pipeline.source.custom.contains(INCLUDE_LIST)
+            && !derived::is_derived(&pipeline.source.config);
         let preparation = self.check_ordered_source(pipeline).await?;
         for sink in &mut pipeline.sinks {
             (self.stage, self.occupied) = match self.stored.get(&sink.name) {
@@ -118,6 +123,8 @@ impl Checker<'_> {
             );
         }
 
+        self.refuse_forgotten_selection(&sink.name, &mut infos);
+
         // A default must not delete the indexes of an earlier copy, because applications may still search them.
         if is_enabled(sink.config.get(EMBED_ONLY)) && !sink.custom.contains(EMBED_ONLY) {
             let fix = format!(
@@ -147,6 +154,22 @@ impl Checker<'_> {
 
         self.report_ordered(&sink.name, &mut infos);
         Ok(())
+    }
+
+    /// Reports the tables that an adopted copy's pipeline did not select. Only an explicit selection may add them.
+    fn refuse_forgotten_selection(&mut self, sink: &str, infos: &mut Validation) {
+        for warning in infos
+            .warnings
+            .extract_if(.., |warning| warning.key == INCLUDE_LIST)
+        {
+            let finding = Finding::new(sink, warning.message).with_key("tables");
+            if self.lacks_selection {
+                let fix = "repeat the earlier `--tables`; to copy all tables, add `--tables '*'`";
+                self.report.error(finding.with_fix(fix));
+            } else {
+                self.report.warning(finding);
+            }
+        }
     }
 
     fn new_target_schemas<'a>(&self, sink: &'a Connector) -> BTreeSet<&'a str> {

@@ -440,3 +440,11 @@ proptest! {
         prop_assert!(cluster.config(SOURCE)[STARS].is_null());
     }
 }
+
+#[test]
+fn adoption_adds_unselected_tables_only_with_an_explicit_selection() {
+    const MESSAGE: &str = "the earlier pipeline did not select these tables";
+    let cluster = cluster_without_secrets().on(SINK, |answer| answer.warn(TABLES, MESSAGE));
+    assert_refused(&cluster.create(ordered(json!({}))), &[MESSAGE, "`--tables '*'`"]);
+    assert_valid(&cluster.create(ordered(json!({"tables": ["*"]}))), &[MESSAGE]);
+}

@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use towpath_connect::Pattern;
+use towpath_connect::{ConfigWarning, Pattern};
 
+use super::{OUTSIDE_PREFIX, UNSELECTED, listed};
 use crate::hiding::{Outline, advice, stems};
+use crate::keys::ORDERED;
 use crate::messages::{Departure, Name, Secrets, Table};
 use crate::sink::TableCopy;
 
@@ -15,6 +17,8 @@ struct Original<'a> {
     outline: Outline,
     secrets: &'a Secrets,
     has_condition: bool,
+    /// Whether the table was withheld with all its columns hidden, as a backup of an excluded table is.
+    is_wholly_hidden: bool,
 }
 
 /// A table of the adopting pipeline.
@@ -24,9 +28,21 @@ struct Candidate<'a> {
     secrets: Secrets,
 }
 
-/// Returns a refusal for each table that would reveal something.
-pub(super) fn find_forgotten(earlier: &[&TableCopy], exclusions: &[String], tables: &[Table]) -> Vec<String> {
-    let exclusions = Vec::from_iter(exclusions.iter().filter_map(|text| Pattern::compile(text).ok()));
+/// Returns a refusal for each table that would reveal something, and a warning about the other tables that the earlier
+/// pipeline did not select. `omitted` is the result of [`super::omitted_tables`].
+pub(super) fn find_forgotten(
+    earlier: &[&TableCopy],
+    omitted: &[String],
+    tables: &[Table],
+) -> Vec<ConfigWarning> {
+    let compile = |is_outside: bool| {
+        let texts = omitted
+            .iter()
+            .filter(|text| text.starts_with(OUTSIDE_PREFIX) == is_outside);
+        Vec::from_iter(texts.filter_map(|text| Pattern::compile(text).ok()))
+    };
+    let exclusions = compile(false);
+    let outside = compile(true);
     let sources = earlier.iter().filter_map(|table| table.source());
     let originals = Vec::from_iter(sources.filter_map(Original::new));
     let known: BTreeMap<_, _> = earlier
@@ -35,6 +51,7 @@ pub(super) fn find_forgotten(earlier: &[&TableCopy], exclusions: &[String], tabl
         .collect();
 
     let mut refusals = Vec::new();
+    let mut unselected = Vec::new();
     for table in tables.iter().filter_map(Candidate::new) {
         let copy = known.get(table.name);
         let was_selected = copy.is_some_and(|copy| {
@@ -43,6 +60,12 @@ pub(super) fn find_forgotten(earlier: &[&TableCopy], exclusions: &[String], tabl
         if !was_selected && let Some(refusal) = table.check_exclusions(&exclusions, copy.is_none()) {
             refusals.push(refusal);
             continue;
+        }
+
+        let name = table.name.to_string();
+        let matches = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.is_full_match(&name));
+        if copy.is_none() && matches(&outside) && !matches(&exclusions) {
+            unselected.push(name);
         }
 
         // A table that the earlier pipeline did not know can be a backup of any other.
@@ -55,15 +78,31 @@ pub(super) fn find_forgotten(earlier: &[&TableCopy], exclusions: &[String], tabl
                 .or_else(|| table.check_rows(original))
         }));
     }
-    refusals
+
+    let mut warnings = Vec::from_iter(
+        refusals
+            .into_iter()
+            .map(|message| ConfigWarning::new(ORDERED, message)),
+    );
+    if !unselected.is_empty() {
+        let message = format!(
+            "the earlier pipeline did not select these tables, but this one copies them: {}",
+            listed(&unselected)
+        );
+        warnings.push(ConfigWarning::new(UNSELECTED, message));
+    }
+    warnings
 }
 
 impl<'a> Original<'a> {
     fn new(table: &'a Table) -> Option<Self> {
+        let secrets = table.secrets.as_ref()?;
+        let outline = Outline::from_table(table);
         Some(Self {
-            secrets: table.secrets.as_ref()?,
+            is_wholly_hidden: table.withheld.is_some() && secrets.hidden.len() == outline.columns().len(),
+            secrets,
             name: table.name.as_ref()?,
-            outline: Outline::from_table(table),
+            outline,
             has_condition: table.condition != 0,
         })
     }
@@ -96,6 +135,10 @@ impl<'a> Candidate<'a> {
     }
 
     fn check_columns(&self, original: &Original<'_>) -> Option<String> {
+        if original.is_wholly_hidden && !self.outline.may_be_copy_of(&original.outline, false) {
+            return None;
+        }
+
         let receivers = |column: &String| {
             let indexes = self.outline.receivers(&original.outline, column);
             indexes.into_iter().map(|index| &self.outline.columns()[index])

@@ -1,7 +1,7 @@
 //! Which tables of an earlier sink a new one may adopt.
 
 use prost::Message;
-use towpath_copy::adoption::{Adopter, find_own, fingerprint};
+use towpath_copy::adoption::{Adopter, UNSELECTED, find_own, fingerprint, omitted_tables};
 use towpath_copy::keys::{CHECK_FINGERPRINT, CHECK_RELEASED, CHECK_TABLES, ORDERED};
 use towpath_copy::messages::{
     Column, Name, Secrets, StreamState, Table, TableProgress, TableState, Translation,
@@ -224,6 +224,42 @@ async fn adoption_that_would_reveal_hidden_data_is_refused() {
         for (warning, advised) in warnings.iter().zip(advised) {
             assert!(
                 warning.key == ORDERED && warning.message.contains(advised),
+                "{warning:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn warning_names_the_tables_that_the_earlier_pipeline_did_not_select() {
+    let long = vec![r"shop\.orders"; 100];
+    for (inclusions, expected) in [
+        (
+            &[r"(?-i)shop\.orders", r"SHOP\.new.*"][..],
+            Some("them: shop.tokens"),
+        ),
+        (&long, Some("them: shop.news, shop.tokens")),
+        (&[r"(?-i)shop\..*"], None),
+        (&[], None),
+    ] {
+        let mut state = stored(Some(1));
+        let mut stream = StreamState::decode(state.stream.clone()).unwrap();
+        stream.exclusions = omitted_tables(&[], &Vec::from_iter(inclusions.iter().map(ToString::to_string)));
+        state.stream = stream.encode_to_vec().into();
+
+        let adopter = Adopter {
+            definitions: ["orders id", "news id", "tokens id"].map(described).into(),
+            ..adopter(1, "db")
+        };
+        let later = async { Ok::<_, ()>(state.clone()) };
+        let mut warnings = Vec::new();
+        find_own(adopter, &[], &state, later, &mut warnings)
+            .await
+            .unwrap();
+        assert_eq!(warnings.len(), usize::from(expected.is_some()), "{warnings:?}");
+        for (warning, expected) in warnings.iter().zip(expected) {
+            assert!(
+                warning.key == UNSELECTED && warning.message.ends_with(expected),
                 "{warning:?}"
             );
         }

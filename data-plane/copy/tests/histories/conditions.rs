@@ -175,6 +175,17 @@ fn errors_say_what_is_supported() {
     let errors = conditions.check_tables(&[("a", "t"), ("b", "t"), ("a", "u")]);
     assert_eq!(errors.len(), 2);
     assert!(errors[0].contains("`a.t` or `b.t`") && errors[1].contains("\"b.u\", which is not"));
+    assert!(errors[1].contains("`--remove-where b.u`"), "{errors:?}");
+}
+
+#[test]
+fn advice_for_a_renamed_table_removes_its_old_condition() {
+    let conditions = parse("t: n = 1").unwrap();
+    let mut mark = conditions
+        .filter("a", "t", std::iter::empty())
+        .map(|filter| filter.mark());
+    let problem = conditions.update_mark(&mut mark, None, "a", "u").unwrap();
+    assert!(problem.fix.contains("`--remove-where t`"), "{problem:?}");
 }
 
 #[test]

@@ -132,6 +132,7 @@ pub struct Filters {
     named_tables: Patterns,
     /// See [`Self::table_exclusions`].
     table_exclusions: Vec<String>,
+    table_inclusions: Vec<String>,
     columns: Selection,
     allowed_columns: Patterns,
     pub hidden: HiddenColumns,
@@ -156,6 +157,7 @@ impl Filters {
             namespaces,
             tables,
             table_exclusions,
+            table_inclusions: split(included),
             allowed_columns: Patterns::parse(ALLOW_KEY, allowed)?,
             named_tables: Patterns::parse_selected(TABLE_LIST, included, is_name)?,
             columns: Selection::read(values, "column")?,
@@ -179,6 +181,16 @@ impl Filters {
     /// The expressions of [`Self::excludes_table`], each with its flags.
     pub fn table_exclusions(&self) -> &[String] {
         &self.table_exclusions
+    }
+
+    /// The expressions of `table.include.list`.
+    pub fn table_inclusions(&self) -> &[String] {
+        &self.table_inclusions
+    }
+
+    /// Whether `column.exclude.list` matches a column's qualified name.
+    pub fn excludes_column(&self, name: &str) -> bool {
+        self.columns.excluded.matches(name)
     }
 
     /// Whether [`ALLOW_KEY`] matches a column's qualified name.

@@ -113,7 +113,10 @@ impl Session {
             resync: offset.resync,
             request: offset.request,
             fingerprint: adoption::fingerprint(&server.id, &server.settings.connection),
-            exclusions: server.settings.common.filters.table_exclusions().to_vec(),
+            exclusions: adoption::omitted_tables(
+                server.settings.common.filters.table_exclusions(),
+                server.settings.common.filters.table_inclusions(),
+            ),
         };
         let mut session = Self {
             loads: Loads::new(ordered.writer.load_chunk_bytes()),

@@ -10,6 +10,7 @@ use towpath_postgres_types::{ListedTable, TypeOptions, UnknownTypes};
 use towpath_postgres_wire::{Connection, Tuple, quote_literal};
 
 use super::fingerprint::{Column, EXCLUDED, Fingerprint, Storage, digest, hash};
+use super::inheritance::Lineage;
 use crate::database::{is_true, joined, parsed};
 use crate::partitions::Partitions;
 use crate::publication::{DISCARD_GENERATED, creates_with_generated, unpublished_columns};
@@ -53,6 +54,7 @@ pub(crate) struct CatalogSnapshot {
     /// The captured tables, without signal tables and without partitions that are copied through their root.
     pub(crate) tables: Vec<Surveyed>,
     pub(crate) publication: Publication,
+    pub(crate) lineage: Lineage,
     /// Whether the server requires the generated columns of a replica identity to be published.
     pub(crate) checks_generated_identity: bool,
     /// The connector's role, quoted for SQL.
@@ -135,15 +137,18 @@ pub(crate) struct Attribute {
 
 impl CatalogSnapshot {
     pub(crate) async fn read(connection: &Connection, settings: &Settings) -> Result<Self> {
-        let (mut listed, publication, partitions, role) = try_join!(
+        let (mut listed, publication, partitions, lineage, role) = try_join!(
             towpath_postgres_types::list_tables(connection).err_into(),
             Publication::read(connection, settings),
             Partitions::read(connection),
+            Lineage::read(connection, settings),
             connection
                 .pipelined("SELECT pg_catalog.quote_ident(current_user)")
                 .err_into(),
         )?;
         listed.retain(|table| settings.captures(&table.id) && !settings.common.signals.is_table(&table.id));
+        let excluded = lineage.excluded_partitions(&settings.common.filters);
+        listed.retain(|table| !excluded.contains_key(&table.oid));
 
         let captured: BTreeSet<u32> = listed.iter().map(|table| table.oid).collect();
         let is_via_root = publication.is_via_root;
@@ -199,6 +204,7 @@ impl CatalogSnapshot {
             role: role.first().and_then(|row| parsed(row, 0)).unwrap_or_default(),
             tables,
             publication,
+            lineage,
             checks_generated_identity: connection.server_version() >= CHECKS_GENERATED,
         })
     }

@@ -15,6 +15,7 @@ use std::str::FromStr;
 
 use futures::try_join;
 use towpath_cdc::TextMask;
+use towpath_cdc::hidden::Mark;
 use towpath_connect::Result;
 use towpath_copy::conditions::Filter;
 use towpath_copy::messages::{Column, Name, Problem, Table, Type, TypeKind};
@@ -64,6 +65,8 @@ pub(crate) struct Definition {
     pub(super) attributes: Vec<(Treatment, i16)>,
     /// The IDs of the generated columns that are omitted because they have a hidden input.
     derived: Vec<u32>,
+    /// The columns that a rule hides only in a partition.
+    pub(super) partition_marks: Vec<(String, Mark)>,
 }
 
 impl Definitions {
@@ -95,6 +98,7 @@ impl Definitions {
             let mut definition = Definition::new(table, &columns, &types, settings);
             let members = columns.get(&oid).map_or(&[][..], Vec::as_slice);
             definition.omit_derived_columns(members, &settings.common.filters);
+            definition.add_partition_marks(&survey.lineage, &settings.common);
             definition.add_filter(&settings.conditions, members, &types);
             let rulings = definition.rulings(&settings.common.filters);
             definition.table.secrets = definition.secrets(&rulings, &[]).into_option();
@@ -239,6 +243,7 @@ impl Definition {
             discards_generated: false,
             attributes,
             derived: Vec::new(),
+            partition_marks: Vec::new(),
         }
     }
 

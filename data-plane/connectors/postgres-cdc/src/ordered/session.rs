@@ -92,7 +92,10 @@ impl Session {
             resync: offset.resync,
             request: offset.request,
             fingerprint,
-            exclusions: filters.table_exclusions().to_vec(),
+            exclusions: towpath_copy::adoption::omitted_tables(
+                filters.table_exclusions(),
+                filters.table_inclusions(),
+            ),
         };
         let mut session = Self {
             writer: Writer::new(ordered.writer.clone(), offset.run, start),

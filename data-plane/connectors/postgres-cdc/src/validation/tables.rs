@@ -111,7 +111,20 @@ impl Tables {
             .filter_map(|row| Table::from_row(row, settings))
             .collect();
         let index_by_oid = all.iter().map(|table| table.oid).zip(0..).collect();
-        Ok(Self { all, index_by_oid })
+        let mut tables = Self { all, index_by_oid };
+        if settings.ordered.is_some() {
+            tables.omit_excluded_partitions(settings);
+        }
+        Ok(tables)
+    }
+
+    fn omit_excluded_partitions(&mut self, settings: &Settings) {
+        let is_excluded = |table: &Table| settings.common.filters.excludes_table(&table.id);
+        for index in 0..self.all.len() {
+            if self.with_ancestors(&self.all[index]).skip(1).any(is_excluded) {
+                self.all[index].is_captured = false;
+            }
+        }
     }
 
     pub(super) fn matching(&self, condition: &dyn Fn(&Table) -> bool) -> Vec<&Table> {

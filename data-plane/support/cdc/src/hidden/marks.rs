@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::TextMask;
+use crate::{TableId, TextMask};
 
 /// The key of the expressions for the columns that may be copied although they can have hidden values.
 pub const ALLOW_KEY: &str = "column.mask.none";
@@ -61,6 +61,15 @@ impl Mark {
             hiding,
             is_derived: false,
         }
+    }
+
+    /// The mark of every column of a table that can have the rows of an excluded one.
+    pub fn from_excluded_table(table: &TableId) -> Self {
+        Self::new(format!("{table}.*"), Hiding::Whole)
+    }
+
+    pub fn is_from_excluded_table(&self) -> bool {
+        self.name.ends_with(".*")
     }
 }
 

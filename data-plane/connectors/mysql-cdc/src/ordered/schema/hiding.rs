@@ -1,5 +1,7 @@
 //! Keeps hidden columns, rows and tables hidden when their values get other names.
 
+use std::cell::LazyCell;
+
 use towpath_cdc::hidden::{Hiding, Mark, Ruling, update_marks};
 use towpath_cdc::{CommonSettings, TableId};
 use towpath_copy::conditions;
@@ -24,7 +26,12 @@ pub(super) struct Treated {
 }
 
 /// The tables with hidden data, at one time. A new table can be a backup of any of them.
-pub(super) struct Originals(Vec<Original>);
+#[derive(Default)]
+pub(super) struct Originals {
+    tables: Vec<Original>,
+    /// The copied and the recently dropped tables, of which a new table can be a replacement instead.
+    models: Vec<Outline>,
+}
 
 struct Original {
     name: TableId,
@@ -50,6 +57,18 @@ pub(super) fn inherit(column: &mut Column, source: &Column) {
 
 impl Originals {
     pub(super) fn new(tables: &Tables) -> Self {
+        if !tables.hides_data() {
+            return Self::default();
+        }
+
+        // A rule may have excluded a table since it was copied.
+        let is_copied = |name: &TableId| !tables.scope().excludes(name);
+        let copied = tables
+            .entries()
+            .values()
+            .filter(|entry| entry.id != 0 && is_copied(&entry.name));
+        let departed = tables.departed().filter(|(name, _)| is_copied(name));
+        let departed = departed.map(|(name, columns)| Outline::new(&name.namespace, &name.name, columns));
         let originals = tables.entries().values().filter(|entry| entry.has_secrets());
         let original = |entry: &Entry| Original {
             name: entry.name.clone(),
@@ -66,13 +85,16 @@ impl Originals {
             condition: entry.condition,
             tested: entry.tested.clone(),
         };
-        Self(originals.map(original).collect())
+        Self {
+            tables: originals.map(original).collect(),
+            models: copied.map(Entry::outline).chain(departed).collect(),
+        }
     }
 
     /// Notes the hidden columns that have disappeared without a logged statement, as in a gap of the binlog. `shown`
     /// returns what a survey has found, unless a statement has mentioned the table.
     pub(super) fn note_losses<'a>(&mut self, shown: impl Fn(&TableId) -> Option<&'a Shown>) {
-        for original in &mut self.0 {
+        for original in &mut self.tables {
             let is_lost = |name: &&String| match shown(&original.name) {
                 Some(Shown::Table(shape)) => shape.column(name).is_none(),
                 Some(Shown::Missing | Shown::OtherObject) => true,
@@ -86,20 +108,33 @@ impl Originals {
     /// Passes the hidden columns and the row condition of each original on to a new table that resembles it.
     pub(super) fn pass_on(&self, entry: &mut Entry, scope: &Scope) {
         let outline = entry.outline();
-        for original in &self.0 {
+        for original in &self.tables {
+            let has_model = LazyCell::new(|| {
+                original.lost.is_empty()
+                    && self
+                        .models
+                        .iter()
+                        .any(|model| outline.is_modeled_on(model, &original.outline))
+            });
             for source in &original.hidden {
-                let receivers = if original.lost.contains(&source.name) {
+                let is_lost = original.lost.contains(&source.name);
+                let is_excluded = source.mark.as_ref().is_some_and(Mark::is_from_excluded_table);
+                if is_excluded && !outline.may_be_copy_of(&original.outline, is_lost) {
+                    continue;
+                }
+                let receivers = if is_lost {
                     outline.receivers_of_lost(&original.outline, &source.name)
                 } else {
                     outline.receivers(&original.outline, &source.name)
                 };
-                for index in receivers {
+                for index in receivers.into_iter().filter(|_| !*has_model) {
                     inherit(&mut entry.shape.columns[index], source);
                 }
             }
             if entry.condition.is_none()
                 && original.condition.is_some()
                 && outline.may_have_rows_of(&original.outline, &original.tested)
+                && !*has_model
             {
                 entry.condition = original.condition;
                 entry.tested.clone_from(&original.tested);
@@ -110,7 +145,7 @@ impl Originals {
             namespace: entry.name.namespace.clone(),
             name,
         });
-        if entry.excluded_as.is_none() {
+        if entry.excluded_as.is_none() && !self.models.iter().any(|model| outline.replaces(model)) {
             entry.excluded_as = namesakes.find(|name| scope.excludes(name));
         }
         entry.view = None;
@@ -211,7 +246,7 @@ impl Entry {
             .filter(|origin| *origin != self.name)
         {
             for column in &mut self.shape.columns {
-                column.mark = Some(Mark::new(format!("{origin}.*"), Hiding::Whole));
+                column.mark = Some(Mark::from_excluded_table(&origin));
             }
         }
     }

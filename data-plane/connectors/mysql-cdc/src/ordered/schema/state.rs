@@ -38,6 +38,9 @@ pub(super) struct State {
     /// check after the drop.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) deferred_drops: BTreeMap<u64, Option<i64>>,
+    /// The names and columns of the copied tables without hidden data that were last dropped.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    pub(super) departed: VecDeque<(TableId, Vec<String>)>,
     /// A digest of the column filters and masks.
     pub(super) column_rules: u64,
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use towpath_cdc::TableId;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
+use towpath_copy::hiding::MAX_DEPARTED;
 use towpath_mysql_ddl::shape::ForeignKey;
 
 use super::Reload;
@@ -253,7 +254,23 @@ impl Tables {
         if let Some(entry) = self.touch(name) {
             let old = std::mem::replace(entry, Entry::absent(entry.name.clone()));
             self.state.note_dropped(old.id);
+            if old.id != 0 && !old.has_secrets() && self.hides_data() {
+                let columns = old.shape.columns.into_iter().map(|column| column.name);
+                self.state.departed.push_front((old.name, columns.collect()));
+                self.state.departed.truncate(MAX_DEPARTED);
+            }
         }
+    }
+
+    /// See [`State::departed`].
+    pub(super) fn departed(&self) -> impl Iterator<Item = &(TableId, Vec<String>)> {
+        self.state.departed.iter()
+    }
+
+    /// Whether a new table can have hidden data.
+    pub(super) fn hides_data(&self) -> bool {
+        !self.scope.settings.common.filters.table_exclusions().is_empty()
+            || self.state.entries.values().any(Entry::has_secrets)
     }
 
     pub(super) fn collation_of(&self, database: &str) -> Option<&String> {

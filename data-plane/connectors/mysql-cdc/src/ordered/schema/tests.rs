@@ -443,6 +443,47 @@ fn excluded_table_stays_hidden_unless_it_was_made_to_replace_another() {
 }
 
 #[test]
+fn replacements_and_unrelated_tables_are_not_withheld() {
+    const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, a text, at int); CREATE TABLE brands (id int PRIMARY KEY, a text); \
+        CREATE TABLE goods (id int PRIMARY KEY, a text, price int, at int); CREATE TABLE keys2 (id int PRIMARY KEY)";
+    const BACKUP: &str = "CREATE TABLE keysbak (id int PRIMARY KEY, at int, secret text)";
+    for (sql, table, is_withheld) in [
+        (
+            "CREATE TABLE _goods_new LIKE goods; RENAME TABLE goods TO _goods_old, _goods_new TO goods",
+            "goods",
+            false,
+        ),
+        (
+            "CREATE TABLE _keys2_new LIKE keys2; RENAME TABLE keys2 TO _keys2_old, _keys2_new TO keys2",
+            "keys2",
+            false,
+        ),
+        (
+            "DROP TABLE brands; CREATE TABLE brands (id int PRIMARY KEY, a text)",
+            "brands",
+            false,
+        ),
+        (
+            "CREATE TABLE likes (id int PRIMARY KEY, post int, at int)",
+            "likes",
+            false,
+        ),
+        ("CREATE TABLE saved (id int PRIMARY KEY, a text)", "saved", true),
+        (
+            "CREATE TABLE saved (id int PRIMARY KEY, secret text)",
+            "saved",
+            true,
+        ),
+    ] {
+        let mut schema = surveyed(TABLES, &[MASK, ("table.exclude.list", r"db\.keys")]);
+        schema.run(BACKUP);
+        schema.run(sql);
+        assert!(schema.table("keysbak").withheld.is_some());
+        assert_eq!(schema.table(table).withheld.is_some(), is_withheld, "{sql}");
+    }
+}
+
+#[test]
 fn generated_column_is_omitted_while_an_input_is_hidden() {
     let sql =
         "CREATE TABLE t (id int PRIMARY KEY, g text AS (lower(a)), h text AS (g), n int AS (id), a text)";

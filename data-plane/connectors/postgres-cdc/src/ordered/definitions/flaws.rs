@@ -175,6 +175,7 @@ impl<'a> Inspector<'a> {
             ));
         }
 
+        flaws.extend(definition.partition_rule_flaw(&self.survey.lineage, &self.settings.common.filters));
         flaws.extend(self.publication_flaw(table).filter(|_| may_publish));
         if let Some(problem) = definition.filter.as_ref().and_then(Filter::problem) {
             flaws.push(Flaw::with_advice(

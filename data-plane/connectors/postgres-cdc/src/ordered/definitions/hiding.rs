@@ -2,11 +2,14 @@
 
 use towpath_cdc::filter::Filters;
 use towpath_cdc::hidden::{Hiding, Mark, Ruling};
-use towpath_copy::messages::Secrets;
+use towpath_cdc::{CommonSettings, TableId};
+use towpath_copy::keys::shell_word;
+use towpath_copy::messages::{Column, Secrets};
 
-use super::Definition;
 use super::types::Member;
+use super::{Definition, Flaw, FlawKind, oid_of};
 use crate::auto_backfill::fingerprint::EXCLUDED;
+use crate::auto_backfill::inheritance::Lineage;
 use crate::ordered::rows::Treatment;
 
 impl Definition {
@@ -24,6 +27,71 @@ impl Definition {
                 self.derived.push(member.id);
             }
         }
+    }
+
+    /// Marks the columns that a rule hides in a partition more than in the table. The server sends a partition's changes
+    /// under the table's name, so such a rule cannot apply.
+    pub(super) fn add_partition_marks(&mut self, lineage: &Lineage, common: &CommonSettings) {
+        if self.surveyed.partitions.is_empty() {
+            return;
+        }
+
+        let mark = |table: &TableId, column: &str| {
+            let name = format!("{table}.{column}");
+            let hiding = if common.filters.excludes_column(&name) {
+                Hiding::Whole
+            } else {
+                Hiding::from_mask(common.text_mask(table, column).as_ref())
+            };
+            Mark::new(name, hiding)
+        };
+        let exposed = |column: &Column| {
+            let own = mark(&self.surveyed.listed.id, &column.name);
+            let marks = self
+                .partition_names(lineage)
+                .map(|partition| mark(partition, &column.name));
+            let most = marks.max_by_key(|mark| mark.hiding)?;
+            (most.hiding > own.hiding && !common.filters.allows_column(&own.name))
+                .then(|| (column.name.clone(), most))
+        };
+        self.partition_marks = self.table.columns.iter().filter_map(exposed).collect();
+    }
+
+    /// Returns a flaw if a rule hides a partition, or one of its columns, that the table's copy would show.
+    pub(super) fn partition_rule_flaw(&self, lineage: &Lineage, filters: &Filters) -> Option<Flaw> {
+        let table = &self.surveyed.name;
+        let is_allowed = |column: &Column| filters.allows_column(&format!("{table}.{}", column.name));
+        let excluded = self
+            .partition_names(lineage)
+            .find(|name| filters.excludes_table(name));
+        let excluded = excluded.filter(|_| !self.table.columns.iter().all(is_allowed));
+        let (hidden, allowed, example) = match (excluded, self.partition_marks.first()) {
+            (Some(partition), _) => (
+                format!("its partition `{partition}`"),
+                "*",
+                "a `--where` that omits the partition's rows",
+            ),
+            (None, Some((column, mark))) => (
+                format!("its partition's column `{}`", mark.name),
+                column.as_str(),
+                "a `--mask` for its own column",
+            ),
+            (None, None) => return None,
+        };
+        Some(Flaw::with_advice(
+            FlawKind::Unsupported,
+            format!("a rule hides {hidden}, but a partitioned table is copied as a whole"),
+            &format!(
+                "replace that rule with one for \"{table}\", such as {example}; to copy the data despite the rule, add \
+                 `--mask {}`",
+                shell_word(&format!("{table}.{allowed}=none"))
+            ),
+        ))
+    }
+
+    fn partition_names<'a>(&self, lineage: &'a Lineage) -> impl Iterator<Item = &'a TableId> {
+        let partitions = self.surveyed.partitions.iter();
+        partitions.filter_map(|partition| lineage.name(oid_of(partition)))
     }
 
     /// One ruling for each attribute.

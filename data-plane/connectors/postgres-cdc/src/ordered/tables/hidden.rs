@@ -3,13 +3,15 @@
 mod excluded;
 mod stored;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use towpath_cdc::TableId;
 use towpath_cdc::filter::Filters;
 use towpath_cdc::hidden::{Hiding, Mark, update_marks};
 use towpath_copy::conditions::{self, Conditions};
-use towpath_copy::hiding::{Outline, exposure};
+use towpath_copy::hiding::{MAX_DEPARTED, Outline, exposure};
 use towpath_copy::messages::{Problem, Secrets};
 
 use self::excluded::ExcludedTables;
@@ -21,6 +23,10 @@ use crate::ordered::definitions::{Definition, oid_of};
 pub(in crate::ordered) struct HiddenTables {
     tables: BTreeMap<u32, Hidden>,
     excluded: ExcludedTables,
+    /// The catalog of the last [`Self::apply`]. Not stored.
+    previous: Option<Arc<Reading>>,
+    /// The copied tables without hidden data that were last dropped or renamed. Not stored.
+    departed: Vec<Outline>,
 }
 
 #[derive(Clone, Default)]
@@ -69,19 +75,20 @@ impl HiddenTables {
     /// by the OIDs of their partitions.
     pub(super) fn apply(
         &mut self,
-        reading: &Reading,
+        reading: &Arc<Reading>,
         known: &BTreeSet<u32>,
         filtered: &BTreeMap<u64, conditions::Mark>,
         filters: &Filters,
         conditions: &Conditions,
     ) -> BTreeMap<u32, Verdict> {
+        self.note_departures(reading);
         let definitions = &reading.definitions.tables;
         let new = Vec::from_iter(definitions.iter().filter(|(oid, _)| !known.contains(oid)));
         // A new table can have been filled before or after the other changes, and its original can be gone.
         let to_original = |(oid, table): (&u32, &Hidden)| Original::new(*oid, table, reading, known);
         let mut originals = Vec::from_iter(self.tables.iter().filter(|_| !new.is_empty()).map(to_original));
         let later = Vec::from_iter(new.iter().map(|(oid, _)| **oid).filter(|_| !known.is_empty()));
-        let exclusions = self.excluded.apply(reading, &later, filters);
+        let exclusions = self.excluded.apply(reading, &later, &self.departed, filters);
 
         let mut verdicts = BTreeMap::new();
         for (&oid, definition) in definitions {
@@ -89,23 +96,30 @@ impl HiddenTables {
             table.describe(definition);
             for partition in &definition.surveyed.partitions {
                 if let Some(attached) = self.tables.remove(&oid_of(partition)) {
-                    table.take_partition(&attached);
+                    table.take_marks(&attached);
                 }
+            }
+            for (column, mark) in &definition.partition_marks {
+                table.mark(column, mark);
             }
             let mut relations = definition.surveyed.relations();
             let stored = relations.find_map(|one| filtered.get(&one.storage.oid).copied());
             table.condition = table.condition.or(stored);
 
             if let Some(origin) = exclusions.get(&oid) {
-                table
-                    .marks
-                    .fill(Some(Mark::new(format!("{origin}.*"), Hiding::Whole)));
+                table.marks.fill(Some(Mark::from_excluded_table(origin)));
             }
             verdicts.insert(oid, table.judge(definition, filters, conditions));
             self.keep(oid, table);
         }
 
         originals.extend(self.tables.iter().filter(|_| !new.is_empty()).map(to_original));
+        let departed = std::mem::take(&mut self.departed);
+        let models = LazyCell::new(|| {
+            let older = definitions.iter().filter(|(oid, _)| known.contains(oid));
+            let older = older.map(|(_, one)| Hidden::from_definition(one).outline());
+            Vec::from_iter(older.chain(departed.iter().cloned()))
+        });
         for (&oid, definition) in new {
             let mut table = self.tables.remove(&oid).unwrap_or_default();
             table.describe(definition);
@@ -113,15 +127,66 @@ impl HiddenTables {
             for original in &originals {
                 // The tables that exist when a pipeline is created are the user's choice.
                 if !known.is_empty() || original.table.name == table.name {
-                    table.inherit(&own, original);
+                    table.inherit(&own, original, || {
+                        models
+                            .iter()
+                            .any(|model| own.is_modeled_on(model, &original.outline))
+                    });
                 }
             }
             verdicts.insert(oid, table.judge(definition, filters, conditions));
             self.keep(oid, table);
         }
 
+        for (&oid, definition) in definitions {
+            if let Some(mut table) = self.with_ancestors_rules(oid, definition, reading, filters) {
+                verdicts.insert(oid, table.judge(definition, filters, conditions));
+                self.tables.remove(&oid);
+                self.keep(oid, table);
+            }
+        }
+
+        self.departed = departed;
+        self.departed
+            .drain(..self.departed.len().saturating_sub(MAX_DEPARTED));
         self.tables.retain(|oid, _| reading.has_table(*oid));
         verdicts
+    }
+
+    fn note_departures(&mut self, reading: &Arc<Reading>) {
+        let Some(previous) = self.previous.replace(Arc::clone(reading)) else {
+            return;
+        };
+        for (oid, table) in &previous.definitions.tables {
+            let now = reading.definitions.tables.get(oid);
+            if now.is_none_or(|now| now.surveyed.name != table.surveyed.name)
+                && !self.tables.contains_key(oid)
+            {
+                self.departed.push(Hidden::from_definition(table).outline());
+            }
+        }
+    }
+
+    /// Adds what is hidden in the table's ancestors, whose queries show its rows. Returns `None` if it has no ancestor.
+    fn with_ancestors_rules(
+        &self,
+        oid: u32,
+        definition: &Definition,
+        reading: &Reading,
+        filters: &Filters,
+    ) -> Option<Hidden> {
+        let lineage = &reading.definitions.survey.lineage;
+        let ancestors = Some(lineage.ancestors(oid)).filter(|all| !all.is_empty())?;
+        let mut table = self.tables.get(&oid).cloned().unwrap_or_default();
+        table.describe(definition);
+        for ancestor in ancestors {
+            if let Some(name) = lineage.name(ancestor).filter(|name| filters.excludes_table(name)) {
+                table.marks.fill(Some(Mark::from_excluded_table(name)));
+            } else if let Some(parent) = self.tables.get(&ancestor) {
+                table.take_marks(parent);
+            }
+        }
+        Some(table)
     }
 
     fn keep(&mut self, oid: u32, table: Hidden) {
@@ -202,30 +267,37 @@ impl Hidden {
         }
     }
 
-    fn take_partition(&mut self, partition: &Self) {
-        for (column, mark) in partition.marked_columns() {
+    /// Hides what is hidden in a table whose rows this one shares.
+    fn take_marks(&mut self, other: &Self) {
+        for (column, mark) in other.marked_columns() {
             self.mark(column, mark);
         }
-        self.condition = self.condition.or(partition.condition);
+        self.condition = self.condition.or(other.condition);
     }
 
-    /// Hides what this new table can have received from `original`. `own` is this table's outline.
-    fn inherit(&mut self, own: &Outline, original: &Original) {
+    /// Hides what this new table can have received from `original`. `own` is this table's outline. `has_model` tells
+    /// whether another table explains the resemblance, which does not count for lost data.
+    fn inherit(&mut self, own: &Outline, original: &Original, has_model: impl FnOnce() -> bool) {
         let Original { table, outline, .. } = original;
+        let has_model = LazyCell::new(has_model);
         for (column, mark) in table.marked_columns() {
-            let receivers = if original.lost.contains(column) {
+            let is_lost = original.lost.contains(column);
+            if mark.is_from_excluded_table() && !own.may_be_copy_of(outline, is_lost) {
+                continue;
+            }
+            let receivers = if is_lost {
                 own.receivers_of_lost(outline, column)
             } else {
                 own.receivers(outline, column)
             };
-            for index in receivers {
+            for index in receivers.into_iter().filter(|_| is_lost || !*has_model) {
                 self.mark(&own.columns()[index], mark);
             }
         }
 
         if self.condition.is_none()
             && table.condition.is_some()
-            && (own.may_have_rows_of(outline, &table.tested)
+            && ((own.may_have_rows_of(outline, &table.tested) && (original.has_lost_rows || !*has_model))
                 || (original.has_lost_rows && !own.is_unrelated(outline)))
         {
             self.condition = table.condition;

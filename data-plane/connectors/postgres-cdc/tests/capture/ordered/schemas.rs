@@ -472,6 +472,149 @@ async fn tables_that_are_rebuilt_under_their_names_are_not_withheld() {
     follower.assert_equal(&mut database).await;
 }
 
+const LOGINS: &str = "CREATE TABLE logins (id int PRIMARY KEY, ip text) PARTITION BY LIST (id); \
+    CREATE TABLE first PARTITION OF logins FOR VALUES IN (1); INSERT INTO logins VALUES (1, 'x'); \
+    CREATE TABLE other (id int PRIMARY KEY, ip text)";
+
+#[tokio::test]
+async fn partitions_of_an_excluded_table_stay_hidden_even_if_they_are_detached() {
+    let mut database = Database::create(LOGINS).await;
+    database.set(&[("table.exclude.list", "public.logins")]);
+    let mut follower = Follower::start(&mut database).await;
+    database
+        .sql("CREATE TABLE second PARTITION OF logins DEFAULT; INSERT INTO logins VALUES (2, 'x')")
+        .await;
+    follower.assert_equal(&mut database).await;
+    assert_eq!(follower.replicas.len(), 1);
+    follower.kill();
+
+    database.sql("ALTER TABLE logins DETACH PARTITION first").await;
+    follower.restart(&mut database).await;
+    follower.catch_up(&mut database).await;
+    assert!(follower.replica("first").table.withheld.is_some());
+    assert_eq!(follower.replica("first").lines(), [""; 0]);
+
+    if database.version() >= 130_000 {
+        database.set(&[("table.exclude.list", "public.none")]);
+        follower.restart(&mut database).await;
+        follower.catch_up(&mut database).await;
+        assert_eq!(follower.replica("logins").lines(), ["2 x"]);
+        assert!(follower.replica("first").table.withheld.is_some());
+    }
+}
+
+#[tokio::test]
+async fn rule_for_only_a_partition_withholds_its_table() {
+    for rule in [
+        ("table.exclude.list", "public.first"),
+        ("column.exclude.list", "public.first.ip"),
+        ("column.mask.with.1.chars", "public.first.ip"),
+    ] {
+        let mut database = Database::create(LOGINS).await;
+        if database.version() < 130_000 {
+            return println!("skipped: PostgreSQL 12 cannot publish a partitioned table");
+        }
+        database.set(&[rule]);
+        let mut follower = Follower::start(&mut database).await;
+        follower.catch_up(&mut database).await;
+        let problem = follower.replica("logins").table.withheld.clone().expect(rule.0);
+        assert!(problem.reason.contains("`public.first"), "{problem:?}");
+
+        database.sql("ALTER TABLE first RENAME TO renamed").await;
+        follower.catch_up(&mut database).await;
+        assert_eq!(follower.replica("logins").lines(), [""; 0], "{rule:?}");
+
+        database.set(&[("column.mask.none", "public.logins.*")]);
+        follower.restart(&mut database).await;
+        follower.assert_equal(&mut database).await;
+    }
+}
+
+#[tokio::test]
+async fn inheriting_table_is_withheld_until_a_rule_covers_it() {
+    for (key, rule, extended, expected) in [
+        (
+            "column.mask.with.1.chars",
+            "public.users.email",
+            "public.*.email",
+            &["1 * 2 3"][..],
+        ),
+        (
+            "copy.where",
+            "users: id = 0",
+            "users: id = 0; admins: id = 0; owners: id = 0",
+            &[],
+        ),
+        ("table.exclude.list", "public.users", "public.none", &[]),
+    ] {
+        let mut database = Database::create(
+            "CREATE TABLE users (id int PRIMARY KEY, email text); \
+             CREATE TABLE admins (a int, b int, PRIMARY KEY (id)) INHERITS (users); INSERT INTO admins VALUES (1, 'x', 2, 3)",
+        )
+        .await;
+        database.set(&[(key, rule)]);
+        let mut follower = Follower::start(&mut database).await;
+        follower.catch_up(&mut database).await;
+        database
+            .sql("CREATE TABLE owners (PRIMARY KEY (id)) INHERITS (admins); INSERT INTO owners TABLE admins")
+            .await;
+        follower.catch_up(&mut database).await;
+        for name in ["admins", "owners"] {
+            assert!(follower.replica(name).table.withheld.is_some(), "{key}");
+            assert_eq!(follower.replica(name).lines(), [""; 0], "{key}");
+        }
+
+        // Removing the parent's exclusion does not cover its children, and neither does a child's earlier rule.
+        let is_covered = key != "table.exclude.list";
+        for (rule, is_covered) in [(extended, is_covered), (rule, false)] {
+            database.set(&[(key, rule)]);
+            follower.restart(&mut database).await;
+            follower.catch_up(&mut database).await;
+            for name in ["admins", "owners"] {
+                assert_eq!(
+                    follower.replica(name).table.withheld.is_none(),
+                    is_covered,
+                    "{rule}"
+                );
+                assert_eq!(follower.replica(name).lines(), expected, "{rule}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn replacements_partitions_and_unrelated_tables_are_not_withheld() {
+    let mut database = Database::create(
+        "CREATE TABLE users (id int PRIMARY KEY, name text, at int); CREATE TABLE brands (id int PRIMARY KEY, name text); \
+         CREATE TABLE products (id int PRIMARY KEY, name text, price int, at int); \
+         CREATE TABLE keys (id int PRIMARY KEY, at int, secret text); CREATE TABLE keys2 (id int PRIMARY KEY)",
+    )
+    .await;
+    database.set(&[
+        ("column.exclude.list", "public.users.name"),
+        ("table.exclude.list", "public.keys"),
+    ]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+
+    for sql in [
+        "CREATE TABLE keysbak (LIKE keys INCLUDING ALL); DROP TABLE brands, keys2",
+        "CREATE TABLE brands (id int PRIMARY KEY, name text); CREATE TABLE keys2 (id int PRIMARY KEY); \
+         CREATE TABLE p2 (LIKE products INCLUDING ALL); CREATE TABLE likes (id int PRIMARY KEY, post int, at int); \
+         CREATE TABLE saved (LIKE keys INCLUDING ALL); CREATE TABLE names (LIKE brands INCLUDING ALL)",
+    ] {
+        database.sql(sql).await;
+        follower.catch_up(&mut database).await;
+    }
+    let withheld = follower
+        .replicas
+        .values()
+        .filter(|one| one.table.withheld.is_some());
+    let mut names = Vec::from_iter(withheld.map(|one| one.table.name.clone().unwrap().name));
+    names.sort();
+    assert_eq!(names, ["keysbak", "names", "saved"]);
+}
+
 #[tokio::test]
 async fn rename_does_not_reveal_a_truncated_column() {
     let mut database =

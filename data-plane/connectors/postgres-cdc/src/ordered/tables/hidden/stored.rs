@@ -22,11 +22,14 @@ type StoredTable = (u32, String, usize, Option<conditions::Mark>);
 type StoredColumns = Vec<(String, u64)>;
 /// An excluded table's OID, its schema, its name, and the index of its columns.
 type StoredExcluded = (u32, String, String, usize);
+/// An excluded schema and name, and the OIDs of the partitions that it covers.
+type StoredPartitions = (String, String, Vec<u32>);
 type Stored = (
     Vec<StoredShape>,
     Vec<StoredTable>,
     Vec<StoredColumns>,
     Vec<StoredExcluded>,
+    Vec<StoredPartitions>,
 );
 
 /// Which columns an offset names.
@@ -41,7 +44,7 @@ enum Detail {
 impl HiddenTables {
     /// Returns `None` if there is nothing to store.
     pub(in crate::ordered) fn encode(&self) -> Option<String> {
-        if self.tables.is_empty() && self.excluded.0.is_empty() {
+        if self.tables.is_empty() && self.excluded.tables.is_empty() && self.excluded.partitions.is_empty() {
             return None;
         }
         let mut texts = [Detail::All, Detail::Copied]
@@ -63,18 +66,26 @@ impl HiddenTables {
         }
 
         let mut indexes = BTreeMap::new();
-        for (&oid, Excluded { name, columns }) in &self.excluded.0 {
+        for (&oid, Excluded { name, columns }) in &self.excluded.tables {
             let columns = columns.iter().filter(|_| detail == Detail::All).cloned();
             let index = intern(columns.collect(), &mut indexes, &mut stored.2);
             stored
                 .3
                 .push((oid, name.namespace.clone(), name.name.clone(), index));
         }
+
+        let mut partitions: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (&oid, name) in &self.excluded.partitions {
+            partitions.entry(name).or_default().push(oid);
+        }
+        for (name, oids) in partitions {
+            stored.4.push((name.namespace.clone(), name.name.clone(), oids));
+        }
         serde_json::to_string(&stored).expect("lists of strings and numbers are valid JSON")
     }
 
     pub(in crate::ordered) fn decode(text: &str) -> Option<Self> {
-        let (shapes, tables, columns, excluded): Stored = serde_json::from_str(text).ok()?;
+        let (shapes, tables, columns, excluded, partitions): Stored = serde_json::from_str(text).ok()?;
         let to_hidden = |(oid, namespace, index, condition): StoredTable| {
             let table = Hidden::from_shape(shapes.get(index)?.clone(), namespace);
             Some((oid, Hidden { condition, ..table }))
@@ -86,9 +97,17 @@ impl HiddenTables {
             };
             Some((oid, table))
         };
+        let to_partitions = |(namespace, name, oids): StoredPartitions| {
+            oids.into_iter()
+                .zip(std::iter::repeat(TableId { namespace, name }))
+        };
         Some(Self {
             tables: tables.into_iter().map(to_hidden).collect::<Option<_>>()?,
-            excluded: ExcludedTables(excluded.into_iter().map(to_excluded).collect::<Option<_>>()?),
+            excluded: ExcludedTables {
+                tables: excluded.into_iter().map(to_excluded).collect::<Option<_>>()?,
+                partitions: partitions.into_iter().flat_map(to_partitions).collect(),
+            },
+            ..Self::default()
         })
     }
 }
