@@ -43,7 +43,7 @@ groups:
         annotations:
           summary: '{{ $value }} tables of pipeline {{ $labels.pipeline }} are parked'
           description: >-
-            An error keeps their copies stale. `kcctl describe pipeline {{ $labels.pipeline }}` or
+            An error has stopped their updates. `kcctl describe pipeline {{ $labels.pipeline }}` or
             `towpath replicate {{ $labels.pipeline }} --status` shows each table's error and its fix.
 
       - alert: ConnectorFailed
