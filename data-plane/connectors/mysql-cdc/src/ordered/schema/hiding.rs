@@ -108,6 +108,8 @@ impl Originals {
     /// Passes the hidden columns and the row condition of each original on to a new table that resembles it.
     pub(super) fn pass_on(&self, entry: &mut Entry, scope: &Scope) {
         let outline = entry.outline();
+        // A table whose exclusion was removed does not inherit it from its own backups.
+        let ended = Some(Mark::from_excluded_table(&entry.name));
         for original in &self.tables {
             let has_model = LazyCell::new(|| {
                 original.lost.is_empty()
@@ -116,7 +118,7 @@ impl Originals {
                         .iter()
                         .any(|model| outline.is_modeled_on(model, &original.outline))
             });
-            for source in &original.hidden {
+            for source in original.hidden.iter().filter(|source| source.mark != ended) {
                 let is_lost = original.lost.contains(&source.name);
                 let is_excluded = source.mark.as_ref().is_some_and(Mark::is_from_excluded_table);
                 if is_excluded && !outline.may_be_copy_of(&original.outline, is_lost) {

@@ -443,6 +443,18 @@ fn excluded_table_stays_hidden_unless_it_was_made_to_replace_another() {
 }
 
 #[test]
+fn removed_exclusion_reveals_the_table_but_not_its_backup() {
+    let mut schema = surveyed(TABLE, &[]);
+    schema.run("CREATE TABLE old_x (id int PRIMARY KEY, secret text)");
+
+    let mut schema = open(&schema.stored(), &[("table.exclude.list", r"db\.other")]);
+    schema.request_survey();
+    schema.finish_survey("CREATE TABLE x (id int PRIMARY KEY, secret text)");
+    assert_eq!(schema.table("x").withheld, None);
+    assert!(schema.table("old_x").withheld.is_some());
+}
+
+#[test]
 fn replacements_and_unrelated_tables_are_not_withheld() {
     const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, a text, at int); CREATE TABLE brands (id int PRIMARY KEY, a text); \
         CREATE TABLE goods (id int PRIMARY KEY, a text, price int, at int); CREATE TABLE keys2 (id int PRIMARY KEY)";

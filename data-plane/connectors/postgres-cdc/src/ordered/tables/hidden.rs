@@ -280,7 +280,9 @@ impl Hidden {
     fn inherit(&mut self, own: &Outline, original: &Original, has_model: impl FnOnce() -> bool) {
         let Original { table, outline, .. } = original;
         let has_model = LazyCell::new(has_model);
-        for (column, mark) in table.marked_columns() {
+        // A table whose exclusion was removed does not inherit it from its own backups.
+        let ended = Mark::from_excluded_table(&self.name);
+        for (column, mark) in table.marked_columns().filter(|(_, mark)| **mark != ended) {
             let is_lost = original.lost.contains(column);
             if mark.is_from_excluded_table() && !own.may_be_copy_of(outline, is_lost) {
                 continue;
