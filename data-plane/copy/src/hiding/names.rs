@@ -41,8 +41,8 @@ pub fn keeps_exclusion(from: &str, to: &str) -> bool {
         })
     };
     let is_stem = |(start, _): (usize, &str)| {
-        let prefix = &from[..start];
-        let suffix = &from[start + to.len()..];
+        let (prefix, _) = from.split_at(start);
+        let (_, suffix) = from.split_at(start + to.len());
         (prefix.is_empty() || prefix.ends_with('_'))
             && (suffix.is_empty() || suffix.starts_with('_'))
             && is_added(prefix)
@@ -95,7 +95,7 @@ fn can_split(of_affix: Option<char>, of_stem: Option<char>) -> bool {
 fn words(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = text;
     std::iter::from_fn(move || {
-        rest = &rest[rest.find(char::is_alphabetic)?..];
+        rest = rest.get(rest.find(char::is_alphabetic)?..)?;
         let mut follows_lowercase = false;
         let end = rest.find(|character: char| {
             let is_end = !character.is_alphabetic() || (follows_lowercase && character.is_uppercase());
@@ -112,7 +112,9 @@ fn is_affix(word: &str) -> bool {
     is_listed(&BACKUP_WORDS, word)
         || is_listed(&AFFIXES, word)
         || is_listed(&MONTHS, word)
-        || MONTHS.iter().any(|month| month[..3].eq_ignore_ascii_case(word))
+        || MONTHS
+            .iter()
+            .any(|month| month.split_at(3).0.eq_ignore_ascii_case(word))
 }
 
 fn is_listed(list: &[&str], word: &str) -> bool {
