@@ -14,7 +14,7 @@ use crate::parameters::is_password;
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Finding, Report};
 use crate::searchable;
-use crate::shaping::TABLE_RULE_KEYS;
+use crate::shaping::{RuleKind, TABLE_RULE_KEYS};
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST};
 use crate::targets::INDEX_PREFIX;
 
@@ -124,7 +124,8 @@ fn keep_omitted_casts(sink: &mut Connector, stored: &ConnectorConfig, report: &m
     let given = sink.config.get(CASTS).unwrap_or_default();
     let given = split_rules(given);
     let mut omitted = split_rules(stored.get(CASTS).unwrap_or_default());
-    omitted.retain(|rule| !given.contains(rule));
+    // Target schemas share the setting, but the command replaces them.
+    omitted.retain(|rule| !given.contains(rule) && !RuleKind::TargetSchema.is_rule(rule));
     if omitted.is_empty() {
         return;
     }
@@ -140,12 +141,16 @@ fn keep_omitted_casts(sink: &mut Connector, stored: &ConnectorConfig, report: &m
     report.warning(Finding::general(message).with_fix(fix));
 }
 
-/// Splits at the commas outside parentheses, because `decimal(P,S)` has one.
+/// Splits at the commas outside quoted names and parentheses, as in `decimal(P,S)`.
 fn split_rules(list: &str) -> Vec<&str> {
-    let mut is_enclosed = false;
+    let (mut is_quoted, mut is_enclosed) = (false, false);
     let rules = list.split(move |character| {
-        is_enclosed = (is_enclosed || character == '(') && character != ')';
-        character == ',' && !is_enclosed
+        match character {
+            '"' => is_quoted = !is_quoted,
+            '(' | ')' if !is_quoted => is_enclosed = character == '(',
+            _ => {}
+        }
+        character == ',' && !is_quoted && !is_enclosed
     });
     rules.map(str::trim).filter(|rule| !rule.is_empty()).collect()
 }

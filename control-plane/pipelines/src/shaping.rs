@@ -124,7 +124,7 @@ impl RuleKind {
 
     /// Whether an entry of the setting is a rule of this kind. Target schemas share their setting with the other cast
     /// rules.
-    fn is_rule(self, entry: &str) -> bool {
+    pub(crate) fn is_rule(self, entry: &str) -> bool {
         self != Self::TargetSchema || entry.contains(RENAME_SCHEMA)
     }
 

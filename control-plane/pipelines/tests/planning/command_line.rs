@@ -142,3 +142,16 @@ fn omitted_casts_are_kept_before_the_commands_own() {
         assert_eq!(cluster.config(SINK)["copy.casts"], expected);
     }
 }
+
+#[test]
+fn omitted_cast_does_not_keep_a_replaced_target_schema() {
+    let cluster = pipeline(json!({"casts": ["t.b=text"], "target_schemas": ["public=a"]}));
+
+    let plan = cluster.create(json!({"ordered": true, "target_schemas": ["public=b"], "update_rules": {}}));
+
+    assert!(plan.is_valid, "{plan:?}");
+    assert_eq!(
+        cluster.config(SINK)["copy.casts"],
+        "t.b=text,public=rename-schema:b"
+    );
+}
