@@ -74,18 +74,14 @@ impl Choice<'_> {
         self.is_explicit = true;
     }
 
-    /// Returns what happens to a value that the target cannot hold. It is replaced only if the user has asked for that,
-    /// either with a fallback or with a type whose purpose is to round.
-    pub(super) fn effective_fallback(&self) -> Fallback {
+    /// A value that the target cannot hold is replaced only if the user has asked for that, either with a fallback or
+    /// with a type whose purpose is to round.
+    pub(super) fn forbids_substitutes(&self) -> bool {
         let rounds = matches!(
             self.kind,
             Some(TypeKind::Boolean | TypeKind::Decimal | TypeKind::Float64)
         );
-        self.fallback.unwrap_or(if rounds && self.is_explicit {
-            Fallback::Unspecified
-        } else {
-            Fallback::Park
-        })
+        self.fallback.is_none() && !(rounds && self.is_explicit)
     }
 }
 

@@ -153,7 +153,8 @@ impl Translator {
             source_kind: widest(neutral.kind()).into(),
             cast_kind: widest(kind).into(),
             is_array: neutral.is_array,
-            fallback: choice.effective_fallback().into(),
+            fallback: choice.fallback.unwrap_or_default().into(),
+            forbids_substitutes: choice.forbids_substitutes(),
             rounds: matches!(choice.kind, Some(TypeKind::Decimal | TypeKind::Float64)),
             trims_padding: self.dialect.trims_padding()
                 && kind == TypeKind::Text

@@ -39,7 +39,10 @@ impl Converted<'_> {
 
 impl Conversion {
     pub fn convert<'a>(&self, value: &'a [u8]) -> Converted<'a> {
-        match (self.cast(value).unwrap_or(Converted::Rejected), self.fallback()) {
+        match (
+            self.cast(value).unwrap_or(Converted::Rejected),
+            self.effective_fallback(),
+        ) {
             (converted @ Converted::Exact(_), _) | (converted, Fallback::Unspecified) => converted,
             (_, Fallback::Null) => Converted::Changed(None),
             (_, Fallback::Park) => Converted::Rejected,
@@ -64,7 +67,7 @@ impl Conversion {
     pub(crate) fn keeps_values(&self, new: &Self, has_changed_values: bool) -> bool {
         let has_all_years = new.last_year == 0
             || (self.last_year != 0 && new.first_year <= self.first_year && new.last_year >= self.last_year);
-        let has_same_substitutes = match (self.fallback(), new.fallback()) {
+        let has_same_substitutes = match (self.effective_fallback(), new.effective_fallback()) {
             (Fallback::Null, _) => self == new,
             // An invalid date's replacement is NULL too.
             (Fallback::Unspecified, Fallback::Null) => has_date(self.cast_kind()),
@@ -74,9 +77,18 @@ impl Conversion {
             first_year: new.first_year,
             last_year: new.last_year,
             fallback: new.fallback,
+            forbids_substitutes: new.forbids_substitutes,
             ..*self
         };
         adjusted == *new && has_all_years && (has_same_substitutes || !has_changed_values)
+    }
+
+    fn effective_fallback(&self) -> Fallback {
+        if self.forbids_substitutes {
+            Fallback::Park
+        } else {
+            self.fallback()
+        }
     }
 
     fn cast<'a>(&self, value: &'a [u8]) -> Option<Converted<'a>> {
