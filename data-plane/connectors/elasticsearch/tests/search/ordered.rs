@@ -21,6 +21,11 @@ use towpath_search_target::SearchTarget;
 
 use crate::harness::Search;
 
+/// An encoded `StreamState` that has only its format. The target decodes the state of each commit.
+const STREAM: &[u8] = &[0x08, 1];
+/// An encoded `TableState` with an empty progress. No bytes at all would mean that there is no table.
+const TABLE_STATE: &[u8] = &[0x22, 0];
+
 /// A sink whose index prefix is the test's index name. So the table without a name has that as its alias.
 struct Copier<'a> {
     search: &'a Search,
@@ -66,10 +71,10 @@ impl<'a> Copier<'a> {
             name: Name::default(),
             status: Status::Live,
             reason: String::new(),
-            state: number.to_string().into(),
+            state: Bytes::from_static(TABLE_STATE),
         };
         actions.push(Action::Commit(Checkpoint {
-            stream: "stream".into(),
+            stream: Bytes::from_static(STREAM),
             offset: 0,
             position: 0,
             time: 0,
