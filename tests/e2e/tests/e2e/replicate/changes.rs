@@ -79,11 +79,9 @@ async fn replicate_advice_resumes_retargets_and_continues_a_pipeline() {
         .sql("SELECT slot_name FROM pg_replication_slots WHERE database = current_database()")
         .await;
     let names = ["slot", "publication"].map(|kind| format!("--source-config={kind}.name={}", slot.trim()));
-    apply_dry_run(
-        &cluster,
-        &[&command[..], &[names[0].as_str(), names[1].as_str()]].concat(),
-    )
-    .await;
+    // No connector is left whose format the command could keep.
+    let options = [names[0].as_str(), names[1].as_str(), "--topic-per-table"];
+    apply_dry_run(&cluster, &[&command[..], &options].concat()).await;
     await_equal(&copy, &source, &["items"]).await;
 
     assert_eq!(copy.sql("UPDATE items SET id = 4 WHERE id = 2").await, "");
