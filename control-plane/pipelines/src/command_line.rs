@@ -143,7 +143,8 @@ fn keep_omitted_casts(sink: &mut Connector, stored: &ConnectorConfig, report: &m
 
 /// Splits at the commas outside quoted names and parentheses, as in `decimal(P,S)`.
 fn split_rules(list: &str) -> Vec<&str> {
-    let (mut is_quoted, mut is_enclosed) = (false, false);
+    let mut is_quoted = false;
+    let mut is_enclosed = false;
     let rules = list.split(move |character| {
         match character {
             '"' => is_quoted = !is_quoted,
