@@ -15,6 +15,7 @@ pub mod missing_class;
 mod name;
 mod patterns;
 pub mod previous_release;
+mod protocol;
 mod rate_limit;
 pub mod references;
 pub mod release;
@@ -33,6 +34,7 @@ pub use labels::{LabelError, Labels, Requirement, Selector, SelectorError, parse
 pub use log_levels::{LogLevels, LogLevelsError};
 pub use name::{ConnectorName, NameError};
 pub use patterns::{matches_pattern, patterns_overlap};
+pub use protocol::Protocol;
 pub use rate_limit::{BYTE_RATE_LIMIT, RECORD_RATE_LIMIT, RateLimit};
 pub use states::{ConnectorKind, Implementation, PluginKind, TargetState, UnitState, UnknownWord};
 pub use trace::{MAX_TRACE_BYTES, shortened_trace};
