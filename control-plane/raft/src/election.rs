@@ -21,6 +21,7 @@ use openraft::{RaftMetrics, ServerState};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use towpath_types::Protocol;
 
 use crate::Timing;
 use crate::peer_disks::PeerDisks;
@@ -79,6 +80,8 @@ pub(crate) struct PreVoteAnswer {
     /// How long the node promises to vote for nobody else, if it has renewed the leader's lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) promised_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Protocol::is_default")]
+    pub(crate) protocol: Protocol,
 }
 
 /// Tracks when this node last heard from a leader, and which candidate it granted a pre-vote.
@@ -182,6 +185,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
         keeps_losses: true,
         requires_logins: false,
         promised_ms: None,
+        protocol: Protocol::CURRENT,
     }
 }
 

@@ -33,6 +33,7 @@ pub(crate) fn list(raft: &Raft) -> Vec<GroupMember> {
         has_vote: voters.contains(id),
         is_leader: metrics.current_leader == Some(*id),
         is_silent: false,
+        protocol: None,
     });
     described.collect()
 }

@@ -473,6 +473,7 @@ impl ClusterStore for RaftStore {
         let mut members = members::list(&self.raft);
         for member in &mut members {
             member.is_silent = self.reachability.is_silent(member.node.get());
+            member.protocol = self.reachability.protocol(member.node.get());
         }
         members
     }

@@ -98,7 +98,11 @@ pub(crate) async fn run(
     let ask = async {
         loop {
             let answers = members::ask_all(&raft, &peer_disks, RESPONSE_TIMEOUT).await;
-            reachability.note(answers.iter().map(|(node, answer)| (*node, answer.is_some())));
+            reachability.note(
+                answers
+                    .iter()
+                    .map(|(node, answer)| (*node, answer.map(|answer| answer.protocol))),
+            );
             logins.note(
                 answers
                     .iter()

@@ -129,6 +129,7 @@ impl Peer {
                 keeps_losses: false,
                 requires_logins: false,
                 promised_ms: None,
+                protocol: towpath_types::Protocol::default(),
             }),
             answer => self.answer(answer).await,
         }

@@ -5,7 +5,7 @@ use std::future::Future;
 use async_trait::async_trait;
 use tokio::sync::watch;
 use towpath_state::{ClusterState, Command, Origin, Outcome};
-use towpath_types::{NodeId, Revision};
+use towpath_types::{NodeId, Protocol, Revision};
 
 use crate::Member;
 
@@ -69,7 +69,7 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
         None
     }
 
-    /// The group's members and their addresses, as known to this node.
+    /// The group's voters and learners, as known to this node.
     fn members(&self) -> Vec<GroupMember> {
         Vec::new()
     }
@@ -171,6 +171,8 @@ pub struct GroupMember {
     pub is_leader: bool,
     /// Whether the node has been unreachable from this node for several seconds.
     pub is_silent: bool,
+    /// The node's protocol. `None` if it did not respond to this node's latest poll.
+    pub protocol: Option<Protocol>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

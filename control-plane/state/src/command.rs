@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use towpath_types::{
-    ConnectorConfig, ConnectorKind, ConnectorName, Epoch, Implementation, ProcessId, Revision, SessionId,
-    TargetState, TaskNumber, UnitId, UnitState, WorkerId,
+    ConnectorConfig, ConnectorKind, ConnectorName, Epoch, Implementation, ProcessId, Protocol, Revision,
+    SessionId, TargetState, TaskNumber, UnitId, UnitState, WorkerId,
 };
 
 use crate::{ClusterIdentity, LoggerLevel, Pin, Plugin, SourceOffset, SourcePartition};
@@ -122,6 +122,11 @@ pub enum Command {
         expires_s: u64,
         at_s: u64,
     },
+    /// Raises the cluster's protocol, and never lowers it. Every node and worker must support `to`.
+    RaiseProtocol {
+        #[serde(deserialize_with = "crate::persisted::supported_protocol")]
+        to: Protocol,
+    },
 }
 
 impl Command {
@@ -184,7 +189,8 @@ impl Command {
             | Self::RecordTopics { .. }
             | Self::ResetTopics { .. }
             | Self::SetLoggerLevel { .. }
-            | Self::UseJoinToken { .. } => BTreeSet::new(),
+            | Self::UseJoinToken { .. }
+            | Self::RaiseProtocol { .. } => BTreeSet::new(),
         }
     }
 }
@@ -239,6 +245,9 @@ pub struct Registration {
     pub labels: BTreeMap<String, String>,
     pub plugins: Vec<Plugin>,
     pub held: Vec<HeldUnit>,
+    /// The worker's protocol, which must not be below the cluster's.
+    #[serde(default, skip_serializing_if = "Protocol::is_default")]
+    pub protocol: Protocol,
 }
 
 /// The session that a registration expects to replace: the worker's current session when the worker was last seen alive

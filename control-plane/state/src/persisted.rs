@@ -6,6 +6,7 @@
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use towpath_types::Protocol;
 
 /// The format version that this build writes. It reads this version and older ones. Adding a field with a default needs
 /// no new version.
@@ -58,6 +59,18 @@ impl<'de> Deserialize<'de> for FormatVersion {
             ))),
         }
     }
+}
+
+/// Reads a protocol number, and rejects one that is newer than this build.
+pub(crate) fn supported_protocol<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Protocol, D::Error> {
+    let protocol = Protocol::deserialize(deserializer)?;
+    if protocol > Protocol::CURRENT {
+        return Err(D::Error::custom(format!(
+            "the cluster has been upgraded to protocol {protocol}, but this build supports up to protocol {}",
+            Protocol::CURRENT
+        )));
+    }
+    Ok(protocol)
 }
 
 pub(crate) fn encode(body: &impl Serialize) -> Vec<u8> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use towpath_types::{ConnectorName, Epoch, ProcessId, Revision, UnitId, WorkerId};
+use towpath_types::{ConnectorName, Epoch, ProcessId, Protocol, Revision, UnitId, WorkerId};
 
 use crate::events::Events;
 use crate::index::Index;
@@ -25,6 +25,13 @@ pub struct ClusterState {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Tables {
+    /// The first field, so that an unsupported protocol is rejected before the rest is parsed.
+    #[serde(
+        default,
+        skip_serializing_if = "Protocol::is_default",
+        deserialize_with = "persisted::supported_protocol"
+    )]
+    pub(crate) protocol: Protocol,
     pub(crate) revision: Revision,
     pub(crate) connectors: BTreeMap<ConnectorName, Connector>,
     pub(crate) workers: BTreeMap<WorkerId, Worker>,
@@ -123,6 +130,11 @@ impl ClusterState {
     /// [`Command::set_identity`](crate::Command::set_identity).
     pub fn identity(&self) -> &ClusterIdentity {
         &self.tables.identity
+    }
+
+    /// Returns the cluster's protocol, which every node and every newly registered worker supports.
+    pub fn protocol(&self) -> Protocol {
+        self.tables.protocol
     }
 
     /// Serializes the state in the format in which snapshots are stored and sent.

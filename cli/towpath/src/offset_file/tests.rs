@@ -8,7 +8,7 @@ use towpath_state::{
     Assignment, Command, Detail, Expect, OffsetChange, OffsetCommit, Outcome, Registration, Replaces,
     Reporter,
 };
-use towpath_types::{ConnectorKind, Epoch, TargetState, UnitId};
+use towpath_types::{ConnectorKind, Epoch, Protocol, TargetState, UnitId};
 
 use super::*;
 
@@ -124,6 +124,7 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
             resumes: None,
             process: None,
             replaces: Replaces::default(),
+            protocol: Protocol::CURRENT,
             address: "w1:8083".to_owned(),
             version: "1.0".to_owned(),
             labels: [].into(),

@@ -9,7 +9,7 @@ use towpath_state::{HeldUnit, Plugin, Registration, Replaces, Reporter};
 use towpath_types::copy::{EMBED, ORDERED, WHERE};
 use towpath_types::missing_class::LoadFailures;
 use towpath_types::target::TargetDeclaration;
-use towpath_types::{Epoch, Implementation, PluginKind, ProcessId, SessionId, UnitId, WorkerId};
+use towpath_types::{Epoch, Implementation, PluginKind, ProcessId, Protocol, SessionId, UnitId, WorkerId};
 use towpath_wire::convert::{WireError, required_unit};
 use towpath_wire::v1;
 
@@ -135,6 +135,7 @@ pub(crate) fn read(
             .filter(|id| !id.is_empty())
             .map(ProcessId::from),
         replaces: Replaces::Anyone,
+        protocol: Protocol::default(),
         address: register.worker_id,
         version: register.version,
         labels: register.labels.into_iter().collect(),

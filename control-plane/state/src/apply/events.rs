@@ -183,7 +183,8 @@ fn about_connector(command: &Command, effect: &Effect, origin: &Origin) -> Optio
         | Command::RecordTopics { .. }
         | Command::ResetTopics { .. }
         | Command::SetLoggerLevel { .. }
-        | Command::UseJoinToken { .. } => None,
+        | Command::UseJoinToken { .. }
+        | Command::RaiseProtocol { .. } => None,
     }
 }
 

@@ -14,6 +14,7 @@ pub use events::{cause_in, is_wrapper};
 pub(crate) use units::mark_unassigned;
 
 use events::Happened;
+use towpath_types::Protocol;
 
 use crate::{
     Applied, ApplyError, ClusterState, Command, Detail, LoggerLevel, LoggerSetting, Origin, Outcome,
@@ -172,7 +173,16 @@ impl ClusterState {
             Command::SetLoggerLevel { logger, level, at_ms } => {
                 Ok(self.set_logger_level(logger, *level, *at_ms))
             }
+            Command::RaiseProtocol { to } => Ok(self.raise_protocol(*to)),
         }
+    }
+
+    fn raise_protocol(&mut self, to: Protocol) -> Effect {
+        if to <= self.tables.protocol {
+            return Effect::NOTHING;
+        }
+        self.tables.protocol = to;
+        Effect::FACTS
     }
 
     fn use_join_token(&mut self, id: &str, expires_s: u64, at_s: u64) -> Handled {

@@ -97,6 +97,7 @@ fn kind(command: &Command) -> &'static str {
         Command::ResetTopics { .. } => "reset_topics",
         Command::SetLoggerLevel { .. } => "set_logger_level",
         Command::UseJoinToken { .. } => "use_join_token",
+        Command::RaiseProtocol { .. } => "raise_protocol",
     }
 }
 

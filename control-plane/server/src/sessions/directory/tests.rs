@@ -3,7 +3,7 @@
 use tokio::sync::mpsc;
 use tokio::time::advance;
 use towpath_state::{Command, Registration, Replaces};
-use towpath_types::SessionId;
+use towpath_types::{Protocol, SessionId};
 
 use super::*;
 use crate::sessions::live::Outbound;
@@ -50,6 +50,7 @@ fn state(workers: &[(&str, &str)]) -> ClusterState {
             resumes: None,
             process: None,
             replaces: Replaces::default(),
+            protocol: Protocol::CURRENT,
             address: (*worker).to_owned(),
             version: String::new(),
             labels: BTreeMap::new(),
