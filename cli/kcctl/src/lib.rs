@@ -10,7 +10,7 @@ mod contexts;
 mod documents;
 mod failure;
 mod files;
-mod legacy_text;
+mod kafka_connect_text;
 mod libpq;
 mod output;
 mod passwords;

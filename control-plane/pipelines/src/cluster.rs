@@ -77,7 +77,7 @@ pub trait Cluster: Sync {
     async fn declared_targets(&self) -> Result<Vec<DeclaredTarget>, ClusterError>;
 
     /// Returns `None` if no worker has the connector's class. An older worker answers `check` in the encoding of
-    /// [`legacy_check`](towpath_types::copy::legacy_check).
+    /// [`check_settings`](towpath_types::copy::check_settings).
     async fn validate(
         &self,
         config: &ConnectorConfig,

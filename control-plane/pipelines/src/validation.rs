@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use towpath_types::copy::check::{CopyCheck, SourcePreparation};
-use towpath_types::copy::legacy_check;
+use towpath_types::copy::check_settings;
 use towpath_wire::v1;
 
 use crate::tables::{INCLUDE_LIST, Table};
@@ -133,7 +133,7 @@ impl Validation {
     }
 
     fn legacy_preparation(&self) -> Option<SourcePreparation> {
-        legacy_check::decode_preparation(self.recommended(legacy_check::PREPARATION).first()?)
+        check_settings::decode_preparation(self.recommended(check_settings::PREPARATION).first()?)
     }
 
     fn values(&self) -> impl Iterator<Item = &KeyValue> {

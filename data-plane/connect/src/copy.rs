@@ -13,7 +13,7 @@ pub use towpath_types::copy::{
     CASTS, DEFAULT_SCHEMA, EMBED, LOCKSTEP, ORDERED, REPLACES, SOURCE, WHERE, topic,
 };
 #[doc(hidden)]
-pub use towpath_types::copy::{DERIVED_TABLES, EMBED_ONLY, SEARCHABLE, check, legacy_check, row_key};
+pub use towpath_types::copy::{DERIVED_TABLES, EMBED_ONLY, SEARCHABLE, check, check_settings, row_key};
 /// Topic names in the default (Debezium) format. A sink with [`REPLACES`] uses them to recognize the tables of the sink
 /// that it replaces.
 pub use towpath_types::debezium::topics;

@@ -3,7 +3,7 @@
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::copy::DERIVED_TABLES;
-pub use towpath_connect::copy::legacy_check::{
+pub use towpath_connect::copy::check_settings::{
     DEFINITIONS as CHECK_DEFINITIONS, EXISTING as CHECK_EXISTING, FINGERPRINT as CHECK_FINGERPRINT,
     RELEASED as CHECK_RELEASED, TABLES as CHECK_TABLES, TARGETS as CHECK_TARGETS,
 };

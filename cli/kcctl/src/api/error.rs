@@ -5,7 +5,7 @@ use std::time::Duration;
 use towpath_types::ErrorCode;
 
 use crate::args::durations;
-use crate::legacy_text;
+use crate::kafka_connect_text;
 use crate::untrusted_text::sanitize_line;
 
 /// Text that appears in rustls' error message when the server's reply is not TLS.
@@ -69,7 +69,7 @@ impl ApiError {
             .collect();
         Self::Refused {
             status,
-            code: code.or_else(|| legacy_text::response_code(status, message)),
+            code: code.or_else(|| kafka_connect_text::response_code(status, message)),
             message: lines.join("\n"),
         }
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use towpath_types::{ConnectorConfig, ErrorCode};
 
 use super::{ConfigWarning, WarningKind};
-use crate::legacy_text;
+use crate::kafka_connect_text;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ServerInfo {
@@ -107,7 +107,7 @@ impl ErrorCodes {
     pub(crate) fn get(&self, key: &str, message: &str) -> Option<ErrorCode> {
         match self.0.get(message) {
             Some(name) => ErrorCode::from_name(name),
-            None => legacy_text::validation_code(key, message),
+            None => kafka_connect_text::validation_code(key, message),
         }
     }
 }

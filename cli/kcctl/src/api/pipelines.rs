@@ -10,7 +10,7 @@ use super::ApiError;
 use super::cluster::Cluster;
 use super::grpc::{Client, MAX_ANSWER_BYTES, TracedChannel, map_unsupported};
 use super::rest::ENCODED;
-use crate::legacy_text;
+use crate::kafka_connect_text;
 use crate::untrusted_text::sanitize_trace;
 
 const WHAT: &str = "a pipeline";
@@ -168,7 +168,7 @@ impl Cluster {
         });
         let lacks = |names: &[&str], message: &str| {
             let mut names = names.iter();
-            names.any(|name| legacy_text::is_unknown_field(message, name))
+            names.any(|name| kafka_connect_text::is_unknown_field(message, name))
         };
         answer.map_err(|error| match error {
             ApiError::Refused {

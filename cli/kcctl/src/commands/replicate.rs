@@ -18,7 +18,7 @@ use super::pipelines::plan;
 use crate::api::if_found;
 use crate::args::OutputArgs;
 use crate::failure::{Attempt, CommandError, ReplicateError};
-use crate::legacy_text;
+use crate::kafka_connect_text;
 use crate::libpq::{self, Client};
 use crate::output::{Format, Outcomes};
 use crate::passwords;
@@ -250,7 +250,7 @@ fn lacks_password(plan: &v1::PipelinePlan, field: &str) -> bool {
 fn needs_password(finding: &v1::PipelineFinding) -> bool {
     match finding.code.as_str() {
         // This code means that a finding has no specific one, as with an older leader or worker.
-        "check" => legacy_text::needs_password(&finding.message),
+        "check" => kafka_connect_text::needs_password(&finding.message),
         code => code == ErrorCode::NeedsPassword.as_str(),
     }
 }

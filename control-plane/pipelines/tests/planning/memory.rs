@@ -11,7 +11,7 @@ use towpath_pipelines::{
     Cluster, ClusterError, DeclaredTarget, PartitionEnd, Step, StoredConnector, StoredConnectors, members,
 };
 use towpath_types::copy::check::CopyCheck;
-use towpath_types::copy::legacy_check;
+use towpath_types::copy::check_settings;
 use towpath_types::{ConnectorConfig, ErrorCode, TargetState};
 use towpath_wire::v1::{self, PipelinePlan};
 
@@ -119,7 +119,7 @@ impl Answer {
         match check {
             CopyCheck::PrepareSource => {
                 let text = self.keys.get_mut("copy.ordered").and_then(Vec::pop);
-                let preparation = text.and_then(|text| legacy_check::decode_preparation(&text));
+                let preparation = text.and_then(|text| check_settings::decode_preparation(&text));
                 self.wire.prepared_source = preparation.map(|preparation| Box::new(preparation.into()));
             }
             CopyCheck::CheckTarget(_) => {
@@ -131,7 +131,7 @@ impl Answer {
 
     /// Whether a source captures this table, or a sink is asked to check it.
     pub(crate) fn has(&self, table: &str) -> bool {
-        let check = legacy_check::decode_check(|key| self.config[key].as_str());
+        let check = check_settings::decode_check(|key| self.config[key].as_str());
         let tables = check.schema.postgres.unwrap_or_default().tables;
         tables
             .iter()

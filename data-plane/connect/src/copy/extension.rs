@@ -4,7 +4,7 @@ use std::any::Any;
 
 use async_trait::async_trait;
 use towpath_types::copy::check::{SourcePreparation, TargetCheck};
-use towpath_types::copy::legacy_check;
+use towpath_types::copy::check_settings;
 
 use crate::config::ConfigMap;
 use crate::config_def::{Claim, ConfigWarning};
@@ -67,7 +67,7 @@ pub trait CopyExtension: Send + Sync {
 /// This is not a hook of [`CopyExtension`], because a third party's target, or a sink that another connector wraps,
 /// receives only the configuration.
 pub fn target_check(config: &ConfigMap) -> TargetCheck {
-    legacy_check::decode_check(|key| config.get(key))
+    check_settings::decode_check(|key| config.get(key))
 }
 
 /// The extension of every connector that takes no part in copies.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use towpath_connect::config_def::{ConfigValue, ConfigWarning, KeyResult};
 use towpath_connect::copy::check::SourcePreparation;
-use towpath_connect::copy::legacy_check;
+use towpath_connect::copy::check_settings;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_connector_kit::SettingError;
 pub use towpath_types::debezium::causes;
@@ -61,8 +61,8 @@ impl Recommended {
     pub fn values(&self) -> Vec<(String, Vec<String>)> {
         let mut values = self.values.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(preparation) = self.preparation() {
-            let encoded = legacy_check::encode_preparation(&preparation);
-            values.push((legacy_check::PREPARATION.to_owned(), vec![encoded]));
+            let encoded = check_settings::encode_preparation(&preparation);
+            values.push((check_settings::PREPARATION.to_owned(), vec![encoded]));
         }
         values
     }

@@ -12,7 +12,7 @@ use towpath_config::validation::{
 use towpath_connect::error::Chain;
 use towpath_connect::{LookupError, PluginKind};
 use towpath_types::copy::check::SourcePreparation;
-use towpath_types::copy::legacy_check;
+use towpath_types::copy::check_settings;
 use towpath_types::debezium::topics::CHECK;
 use towpath_types::{ErrorCode, Implementation};
 use towpath_wire::v1;
@@ -134,7 +134,7 @@ fn take_preparation(validation: &mut Validation) -> Option<SourcePreparation> {
         .configs
         .iter_mut()
         .filter_map(|info| info.value.as_mut());
-    if let Some(value) = values.find(|value| value.name == legacy_check::PREPARATION) {
+    if let Some(value) = values.find(|value| value.name == check_settings::PREPARATION) {
         value.recommended_values.clear();
     }
     Some(*preparation)

@@ -1,11 +1,11 @@
-//! Converts the checks of a pipeline's source and target between wire and domain types, and applies [`legacy_check`] to
+//! Converts the checks of a pipeline's source and target between wire and domain types, and applies [`check_settings`] to
 //! messages.
 
 use towpath_types::ConnectorConfig;
 use towpath_types::copy::check::{
     CopyCheck, PostgresSchema, SetupScript, SourcePreparation, SourceSchema, TargetCheck,
 };
-use towpath_types::copy::legacy_check::{self, SinkWarning};
+use towpath_types::copy::check_settings::{self, SinkWarning};
 
 use crate::v1;
 
@@ -27,7 +27,7 @@ impl v1::ValidateConfig {
         };
 
         let mut config = ConnectorConfig::from(self.config.take().unwrap_or_default());
-        for (key, value) in legacy_check::encode_check(&TargetCheck::from(*check)) {
+        for (key, value) in check_settings::encode_check(&TargetCheck::from(*check)) {
             config.insert(key, value);
         }
         self.config = Some((&config).into());

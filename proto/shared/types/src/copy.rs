@@ -1,7 +1,7 @@
 //! The settings of an ordered copy that the control plane, the worker and the connectors all read.
 
 pub mod check;
-pub mod legacy_check;
+pub mod check_settings;
 pub mod row_key;
 
 /// Makes a source write, or a sink read, the stream of an ordered copy.

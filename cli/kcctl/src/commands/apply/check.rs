@@ -9,7 +9,7 @@ use super::quotas::Forecast;
 use crate::api::{ApiError, ConfigWarning, ErrorCodes};
 use crate::commands::get::plugin_table;
 use crate::failure::{ApplyError, CommandError};
-use crate::legacy_text;
+use crate::kafka_connect_text;
 use crate::output::{self, Format};
 use crate::printer::Printer;
 use crate::session::{CONCURRENT_REQUESTS, Session};
@@ -147,7 +147,7 @@ async fn config_findings(session: &Session<'_>, plan: &Plan<'_>) -> Result<Findi
                 warnings: infos.warnings,
             })
         }
-        Err(error) => match legacy_text::unreadable_setting(&error.to_string()) {
+        Err(error) => match kafka_connect_text::unreadable_setting(&error.to_string()) {
             Some(message) => Ok(Findings::from_message(message)),
             None => Err(explained(session, error).await),
         },

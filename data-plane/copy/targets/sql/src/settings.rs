@@ -1,6 +1,6 @@
 //! The sink's configuration with `copy.ordered=true`.
 
-pub use towpath_connect::copy::legacy_check::{
+pub use towpath_connect::copy::check_settings::{
     COLLATION as CHECK_COLLATION, DEPENDENCIES as CHECK_DEPENDENCIES, EXTENSIONS as CHECK_EXTENSIONS,
 };
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ParsedConfig, Result};

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use tokio::time::timeout;
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::copy::check::SourceSchema;
-use towpath_connect::copy::{legacy_check, target_check};
+use towpath_connect::copy::{check_settings, target_check};
 use towpath_connect::{ConfigMap, ConfigWarning, ParsedConfig};
 use towpath_copy::keys::{CHECK_TABLES, ORDERED, REPLACES};
 use towpath_copy::messages::{Name, Problem, Table};
@@ -47,7 +47,7 @@ pub async fn validate(
     };
 
     let request = target_check(&config);
-    let dependencies = legacy_check::check_dependencies(config.get(legacy_check::DEPENDENCIES));
+    let dependencies = check_settings::check_dependencies(config.get(check_settings::DEPENDENCIES));
     let mut checks = Checks {
         source: request.schema,
         is_existing: request.accepts_own_tables,
@@ -89,7 +89,7 @@ impl Checks {
                     },
                 )
             };
-            legacy_check::decode_tables(self.config.get(CHECK_TABLES))
+            check_settings::decode_tables(self.config.get(CHECK_TABLES))
                 .map(|tables| tables.into_iter().map(table).collect())
         };
         tables

@@ -3,7 +3,7 @@
 
 /// The key of a sink's warning that a load will overwrite a table that was created by a sink with the same name. Users
 /// see this key.
-pub const OWN_COPY: &str = super::legacy_check::EXISTING;
+pub const OWN_COPY: &str = super::check_settings::EXISTING;
 
 /// The cause with which a sink reports that its target stores no state under its name, so that a reset would do nothing.
 pub const UNUSED_TARGET: &str = "UNUSED_TARGET";
