@@ -12,12 +12,14 @@ use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
 };
 
-use crate::on_demand::check_backfills;
+use crate::catalog::resources;
+use crate::debezium::on_demand::check_backfills;
+use crate::debezium::row_reader;
+use crate::debezium::task::PostgresTask;
 use crate::ordered::{self, OrderedTask};
-use crate::position::Position;
+use crate::server::position::Position;
 use crate::settings::Settings;
-use crate::task::PostgresTask;
-use crate::{claims, resources, row_reader, validation};
+use crate::{claims, validation};
 
 #[derive(Default)]
 pub(crate) struct PostgresConnector {

@@ -30,8 +30,8 @@ pub(crate) fn definition() -> ConfigDef {
     )
     .define_all(replication())
     .define_all(content())
-    .define_all(crate::ordered::keys())
-    .warn_with(crate::ordered::key_warnings)
+    .define_all(crate::settings::ordered::keys())
+    .warn_with(crate::settings::ordered::key_warnings)
     .pass_through("database.")
     .pass_through("driver.")
     .claim_with(crate::claims::claims)
@@ -103,7 +103,7 @@ fn replication() -> Vec<ConfigKey> {
             &["all_tables", "filtered", "no_tables", "disabled"],
         )
         .doc("How a missing publication is created. `filtered` also keeps it equal to the captured tables."),
-        flag(crate::identity_trigger::KEY, false).doc(
+        flag(crate::catalog::identity_trigger::KEY, false).doc(
             "Whether validation requires the event trigger that keeps replica identities, and offers its SQL (PostgreSQL 13 and later).",
         ),
         flag("publish.via.partition.root", false)

@@ -7,8 +7,8 @@ use towpath_connect::resource::CreatedResource;
 use towpath_connect::{ConfigMap, Result};
 use towpath_postgres_wire::Connection;
 
-use crate::database::is_true;
-use crate::resources;
+use crate::catalog::resources;
+use crate::server::database::is_true;
 use crate::settings::Settings;
 
 /// The `pgoutput` slots and the publications of the current database.

@@ -4,34 +4,15 @@
 
 pub mod leftovers;
 
-mod auto_backfill;
-mod captured;
+mod catalog;
 mod claims;
 mod connector;
-mod database;
-mod gap;
-mod identity_trigger;
+mod debezium;
 mod keys;
-mod messages;
-mod monitor;
-mod on_demand;
 mod ordered;
-mod partitions;
-mod position;
-mod publication;
-mod record_key;
-mod records;
-mod resources;
-mod row_reader;
-mod server_history;
+mod server;
 mod settings;
-mod slot;
-mod snapshot;
-mod standby_names;
-mod stream;
-mod task;
 mod validation;
-mod writes;
 
 use towpath_connect::{Plugin, PluginFactory};
 

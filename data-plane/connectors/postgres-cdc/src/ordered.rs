@@ -16,7 +16,6 @@ mod offset;
 mod prunes;
 mod rows;
 mod session;
-mod settings;
 mod tables;
 mod task;
 pub(crate) mod verify;
@@ -25,7 +24,6 @@ pub(crate) use self::checks::Moment;
 pub(crate) use self::connect::{NEEDS_PRIMARY, prepare_session};
 pub(crate) use self::definitions::{Definitions, Flaw, FlawKind};
 pub(crate) use self::offset::{Offset, check_offset};
-pub(crate) use self::settings::{OrderedSettings, key_warnings, keys, read_settings};
 pub(crate) use self::task::OrderedTask;
 
 /// The name prefix of the schemas in which an ordered sink keeps its state and its staging tables.

@@ -1,5 +1,7 @@
 //! The connector's settings.
 
+pub(crate) mod ordered;
+
 use std::time::Duration;
 
 use towpath_cdc::filter::{Patterns, Selection};
@@ -9,8 +11,9 @@ use towpath_connector_kit::{SettingError, Values};
 use towpath_copy::conditions::Conditions;
 use towpath_postgres_types::{Catalog, KeyChoice, TypeOptions, UnknownTypes};
 
+use self::ordered::OrderedSettings;
 use crate::keys::Postgres;
-use crate::ordered::{self, OrderedSettings};
+use crate::ordered::SINK_SCHEMA_PREFIX;
 
 pub(crate) const RETENTION_KEY: &str = "slot.retention.warning.bytes";
 pub(crate) const TRUNCATE_KEY: &str = "snapshot.truncate";
@@ -171,7 +174,7 @@ impl Settings {
     }
 
     pub(crate) fn captures(&self, id: &TableId) -> bool {
-        if self.ordered.is_some() && id.namespace.starts_with(ordered::SINK_SCHEMA_PREFIX) {
+        if self.ordered.is_some() && id.namespace.starts_with(SINK_SCHEMA_PREFIX) {
             return false;
         }
         let is_builtin = ["pg_catalog", "information_schema"].contains(&id.namespace.as_str())
@@ -325,7 +328,7 @@ impl PublicationSettings {
             },
             is_via_root: values.flag(VIA_ROOT),
             keeps_partition_names: values.given.contains_key(VIA_ROOT) && !values.flag(VIA_ROOT),
-            requires_trigger: values.flag(crate::identity_trigger::KEY),
+            requires_trigger: values.flag(crate::catalog::identity_trigger::KEY),
             replica_identities: entries.map(replica_identity).collect::<Result<_, _>>()?,
         })
     }

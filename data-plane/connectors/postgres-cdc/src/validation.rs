@@ -33,10 +33,10 @@ use self::migrations::Risks;
 use self::script::Script;
 use self::server::{INSUFFICIENT_PRIVILEGE, Server, TOO_MANY_CONNECTIONS};
 use self::tables::{Table, Tables};
-use crate::database::joined;
 use crate::keys::Postgres;
 use crate::ordered::{Definitions, prepare_session};
-use crate::server_history::origin;
+use crate::server::database::joined;
+use crate::server::history::origin;
 use crate::settings::Settings;
 
 /// How many rows of a newly published table are examined for their age.
@@ -152,7 +152,7 @@ impl Checks for RunningChecks<'_> {
             "SET LOCAL lock_timeout = '1s'; \
              SELECT 1 FROM (SELECT age(xmin) AS row_age FROM {} LIMIT {MAX_SAMPLED_ROWS}) t, {entries} \
              WHERE r.prrelid = {oid} AND t.row_age NOT BETWEEN 0 AND age(r.xmin) LIMIT 1",
-            crate::database::quoted(table)
+            crate::server::database::quoted(table)
         );
         let mut outcome = self.connection.query(&sql).await;
         if matches!(&outcome, Err(error) if error.code() == Some(INSUFFICIENT_PRIVILEGE)) {

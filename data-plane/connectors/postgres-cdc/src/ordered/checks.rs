@@ -13,10 +13,11 @@ use towpath_connect::{ConnectorError, Finding, Result};
 use towpath_postgres_wire::{Connection, Lsn, Tuple};
 
 use super::definitions::{Definitions, field, grouped};
-use crate::auto_backfill::inheritance::Children;
-use crate::auto_backfill::{CatalogSnapshot, update_publication};
-use crate::database::{BEGIN_CHECK, Database, is_true, joined, parsed};
-use crate::on_demand::visibility::{Gate, HORIZON, Horizon};
+use crate::catalog::inheritance::Children;
+use crate::catalog::publishing::update_publication;
+use crate::catalog::survey::CatalogSnapshot;
+use crate::server::database::{BEGIN_CHECK, Database, is_true, joined, parsed};
+use crate::server::visibility::{Gate, HORIZON, Horizon};
 use crate::settings::Creation;
 
 /// How long the stream waits for a locked table's new expression, to spare the copy a rebuilt index or a reload.

@@ -9,13 +9,13 @@ use tracing::warn;
 use super::Definitions;
 use super::offset::Offset;
 use super::tables::upgrade::migrate;
-use crate::database::Database;
-use crate::gap::Gap;
-use crate::position::{Position, ServerId};
-use crate::publication::{self, Prepared};
-use crate::resources;
-use crate::server_history::Server;
-use crate::slot::{self, PendingSlot};
+use crate::catalog::publication::{self, Prepared};
+use crate::catalog::resources;
+use crate::debezium::gap::Gap;
+use crate::server::database::Database;
+use crate::server::history::Server;
+use crate::server::position::{Position, ServerId};
+use crate::server::slot::{self, PendingSlot};
 
 pub(crate) const NEEDS_PRIMARY: &str = "the server is a standby, but an ordered copy needs the primary, because a \
     standby does not tell which transactions a snapshot sees; set `database.hostname` to the primary";

@@ -29,9 +29,9 @@ use self::types::Member;
 pub(super) use self::types::Types;
 use super::names::name_check;
 use super::rows::{RowEncoder, Treatment};
-use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, digest, hash};
-use crate::auto_backfill::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
-use crate::database::{joined, parsed, quoted};
+use crate::catalog::fingerprint::{EXCLUDED, Fingerprint, digest, hash};
+use crate::catalog::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
+use crate::server::database::{joined, parsed, quoted};
 use crate::settings::Settings;
 
 /// The maximum number of statements shown in a table's problem, because a table can have thousands of partitions.
@@ -55,11 +55,11 @@ pub(crate) struct Definition {
     pub(super) filter: Option<Filter>,
     /// Whether the publication names the table, which keeps it from being made unlogged.
     pub(super) is_named: bool,
-    /// See [`Publication::coverage`](crate::auto_backfill::survey::Publication::coverage).
+    /// See [`Publication::coverage`](crate::catalog::survey::Publication::coverage).
     coverage: u64,
     /// Whether the task can add the table to the publication.
     is_managed: bool,
-    /// See [`DISCARD_GENERATED`](crate::publication::DISCARD_GENERATED).
+    /// See [`DISCARD_GENERATED`](crate::catalog::publication::DISCARD_GENERATED).
     discards_generated: bool,
     /// For each of the survey's attributes, what happens to its cells, and the size of its type.
     pub(super) attributes: Vec<(Treatment, i16)>,

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use towpath_connect::Result;
 
 use super::definitions::{Definition, field, oid_of};
-use crate::database::{Database, is_true, joined};
+use crate::server::database::{Database, is_true, joined};
 
 /// The most partitions that one check measures for each table, because the stream waits meanwhile.
 const MAX_MEASURED: usize = 200;

@@ -13,7 +13,7 @@ use towpath_postgres_wire::{Cell, Message, Relation, RelationColumn, Tuple, quot
 
 use super::definitions::{Definition, Definitions};
 use super::rows::RowEncoder;
-use crate::auto_backfill::fingerprint::{Column, EXCLUDED};
+use crate::catalog::fingerprint::{Column, EXCLUDED};
 
 /// How the changes of one `Relation` are written.
 pub(super) struct Mapping {

@@ -24,7 +24,7 @@ use super::checks::{Checks, Moment};
 use super::definitions::Definition;
 use super::prepare_session;
 use super::tables::Tables;
-use crate::database::{Database, LOCK_NOT_AVAILABLE, parsed};
+use crate::server::database::{Database, LOCK_NOT_AVAILABLE, parsed};
 
 /// The limits on the group of tables in one snapshot: estimated bytes, and locks. Locks are limited because the
 /// application's sessions take theirs from the same pool.

@@ -11,8 +11,8 @@ use towpath_postgres_wire::{Connection, Lsn};
 
 use super::tables;
 use super::tables::hidden::HiddenTables;
-use crate::auto_backfill::CatalogSnapshot;
-use crate::position::Run;
+use crate::catalog::survey::CatalogSnapshot;
+use crate::server::position::Run;
 use crate::settings::Settings;
 
 #[derive(Clone, Debug, Default)]
@@ -130,7 +130,7 @@ pub(crate) async fn check_offset(config: &ConfigMap, offset: &OffsetMap) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::position::Position;
+    use crate::server::position::Position;
 
     #[test]
     fn stored_offset_keeps_its_form_and_is_not_read_as_another() {

@@ -7,9 +7,9 @@ use towpath_connect::Result;
 
 use super::checks::Checks;
 use super::definitions::{Definition, Definitions, field, oid_of};
-use crate::auto_backfill::probes::probe;
-use crate::auto_backfill::survey::oid_array;
-use crate::database::Database;
+use crate::catalog::survey::oid_array;
+use crate::debezium::auto_backfill::probes::probe;
+use crate::server::database::Database;
 
 /// The maximum number of bounds per query. Reading a bound locks its partition, and the server's lock table is small.
 const MAX_BOUNDS_PER_QUERY: usize = 200;
@@ -154,7 +154,7 @@ fn bounds_query(definition: &Definition, columns: &[(u32, String)], partitions: 
                 .filter(|one| one.is_partitioned)
                 .map(oid_of)
         ),
-        crate::database::joined(names),
+        crate::server::database::joined(names),
         oid_array(partitions.into_iter())
     )
 }

@@ -22,15 +22,16 @@ use towpath_postgres_wire::{Error, Lsn};
 
 use self::changes::Relations;
 use self::upserts::KeyOperators;
-use super::OrderedSettings;
 use super::checks::Checks;
 use super::loads::Loads;
 use super::offset::Offset;
 use super::prunes::Bounds;
 use super::tables::Tables;
-use crate::database::{Database, UNDEFINED_OBJECT};
-use crate::monitor::Monitor;
-use crate::stream::{Feed, explain};
+use crate::debezium::stream::explain;
+use crate::server::database::{Database, UNDEFINED_OBJECT};
+use crate::server::feed::Feed;
+use crate::server::monitor::Monitor;
+use crate::settings::ordered::OrderedSettings;
 
 pub(super) struct Session {
     feed: Feed,

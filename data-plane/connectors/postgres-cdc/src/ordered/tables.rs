@@ -17,9 +17,9 @@ use super::checks::Reading;
 use super::definitions::{Definition, Types, oid_of};
 use super::empty_partitions::EmptyPartitions;
 use super::offset::Offset;
-use crate::auto_backfill::comparison::{Comparison, keeps_values};
-use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, Storage, pack, unpack};
-use crate::on_demand::visibility::Horizon;
+use crate::catalog::comparison::{Comparison, keeps_values};
+use crate::catalog::fingerprint::{EXCLUDED, Fingerprint, Storage, pack, unpack};
+use crate::server::visibility::Horizon;
 
 /// An offset of 0.1.7 lists the IDs of hidden columns in `Fingerprint::retired`, and adds this to those of truncated ones.
 const TRUNCATED: u64 = 1 << 32;

@@ -21,16 +21,18 @@ use towpath_copy::connector::{CommitRequests, HOLD_INTERVAL, MAX_POLL, hold_find
 
 use super::connect::{SlotSetup, find_loss, find_loss_before_switch, find_upgrade};
 use super::offset::Offset;
+use super::prepare_session;
 use super::session::Session;
-use super::{OrderedSettings, prepare_session};
-use crate::database::Database;
-use crate::monitor::Monitor;
-use crate::position::Position;
-use crate::server_history::FormerPrimary;
+use crate::catalog::resources;
+use crate::server::backlog::Backlog;
+use crate::server::database::Database;
+use crate::server::feed::silence_error;
+use crate::server::history::FormerPrimary;
+use crate::server::monitor::Monitor;
+use crate::server::position::Position;
+use crate::settings::ordered::OrderedSettings;
 use crate::settings::{Settings, WhenAhead};
-use crate::stream::silence_error;
-use crate::task::backlog::Backlog;
-use crate::{resources, validation};
+use crate::validation;
 
 /// The final wait for a slot that is being created. It is long enough to read a response that has already arrived.
 const LAST_SLOT_WAIT: Duration = Duration::from_millis(20);

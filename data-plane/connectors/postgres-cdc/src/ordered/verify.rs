@@ -18,8 +18,8 @@ use towpath_postgres_wire::{Connection, Fetched, Guard, quote_identifier};
 use super::definitions::{Definition, Definitions};
 use super::rows::RowEncoder;
 use super::{Moment, prepare_session};
-use crate::database::{Database, joined, rows_of};
-use crate::row_reader::await_visibility;
+use crate::debezium::row_reader::await_visibility;
+use crate::server::database::{Database, joined, rows_of};
 use crate::settings::Settings;
 
 /// Begins the reader's transaction. The idle timeout releases the snapshot of a worker that has frozen.

@@ -7,7 +7,7 @@ use towpath_cdc::validation::MAX_LISTED;
 
 use super::tables::{Table, Tables};
 use super::{alter_each_sql, names};
-use crate::database::joined;
+use crate::server::database::joined;
 
 const FULL: &str = "REPLICA IDENTITY FULL";
 

@@ -14,9 +14,9 @@ use super::identity::Identities;
 use super::publication::Publication;
 use super::tables::Table;
 use super::{Findings, names};
-use crate::database::{joined, parsed};
-use crate::publication::{Unpublished, unpublished_columns};
-use crate::record_key;
+use crate::catalog::publication::{Unpublished, unpublished_columns};
+use crate::debezium::record_key;
+use crate::server::database::{joined, parsed};
 use crate::settings::{Settings, UnreliableKeyMode};
 
 const KEY_COLUMNS: &str = "message.key.columns";

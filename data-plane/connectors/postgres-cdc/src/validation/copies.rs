@@ -10,7 +10,8 @@ use towpath_postgres_wire::Connection;
 use super::advice::first_listed;
 use super::tables::Tables;
 use super::{Findings, names};
-use crate::auto_backfill::{Baseline, CatalogSnapshot};
+use crate::catalog::survey::CatalogSnapshot;
+use crate::debezium::auto_backfill::Baseline;
 use crate::settings::Settings;
 
 const TABLES: &str = "table.include.list";

@@ -11,9 +11,9 @@ use super::advice::full_identity;
 use super::publication::Publication;
 use super::tables::{Table, Tables};
 use super::{Findings, names};
-use crate::database::{is_true, parsed};
+use crate::catalog::writes::unwritable_tables;
+use crate::server::database::{is_true, parsed};
 use crate::settings::ReplicaIdentity;
-use crate::writes::unwritable_tables;
 
 const KEY: &str = "publication.name";
 

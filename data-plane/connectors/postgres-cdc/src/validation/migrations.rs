@@ -9,9 +9,9 @@ use towpath_postgres_wire::{Connection, Error};
 use super::script::Script;
 use super::tables::{Table, Tables};
 use super::{Findings, names};
-use crate::auto_backfill::survey::Publication;
-use crate::database::parsed;
-use crate::identity_trigger::{self, KEY};
+use crate::catalog::identity_trigger::{self, KEY};
+use crate::catalog::survey::Publication;
+use crate::server::database::parsed;
 use crate::settings::Settings;
 
 const KEYLESS: &str = "NOT c.relispartition AND NOT EXISTS ( \

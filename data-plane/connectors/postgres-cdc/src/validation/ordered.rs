@@ -28,8 +28,8 @@ use super::copies::check_policies;
 use super::publication::Publication;
 use super::script::Script;
 use super::server::Server;
-use crate::database::joined;
 use crate::ordered::{Definitions, FlawKind};
+use crate::server::database::joined;
 use crate::settings::{Creation, Settings};
 
 const TABLES: &str = "table.include.list";

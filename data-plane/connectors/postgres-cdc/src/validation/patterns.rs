@@ -10,7 +10,7 @@ use towpath_postgres_wire::Connection;
 
 use super::Findings;
 use super::tables::{Table, Tables};
-use crate::database::{joined, parsed};
+use crate::server::database::{joined, parsed};
 use crate::settings::Settings;
 
 fn expressions<'a>(settings: &'a Settings, config: &'a ConfigMap) -> Expressions<'a> {

@@ -11,8 +11,8 @@ use super::advice::{first_listed, grantable_role, missing_identities, publicatio
 use super::server::{Hosting, Server};
 use super::tables::{Table, Tables};
 use super::{Findings, USER, names};
-use crate::database::{is_true, joined, parsed};
-use crate::publication::create_statement;
+use crate::catalog::publication::create_statement;
+use crate::server::database::{is_true, joined, parsed};
 use crate::settings::{Creation, Settings};
 
 const NAME: &str = "publication.name";

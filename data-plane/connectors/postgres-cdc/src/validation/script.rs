@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use towpath_connect::copy::check::SetupScript;
 use towpath_postgres_wire::quote_identifier;
 
+use crate::catalog::publication::create_statement;
 use crate::ordered::{Flaw, FlawKind};
-use crate::publication::create_statement;
 use crate::settings::Settings;
 
 /// The start of the script. Its lock timeout exceeds the default `deadlock_timeout`, after which autovacuum yields its

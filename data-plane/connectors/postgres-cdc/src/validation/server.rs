@@ -4,10 +4,10 @@ use towpath_postgres_wire::{Connection, Error, Tuple, quote_identifier, quote_li
 
 use super::{Findings, HOSTNAME, USER, session_tag};
 use crate::claims::SERVER_START;
-use crate::database::{is_true, parsed};
-use crate::server_history::DATABASE_OID;
+use crate::server::database::{is_true, parsed};
+use crate::server::history::DATABASE_OID;
+use crate::server::standby_names::{STANDBY_NAMES, StandbyMatch};
 use crate::settings::Settings;
-use crate::standby_names::{STANDBY_NAMES, StandbyMatch};
 
 /// Hosted services have no superuser, and give some of its rights to a role with a name like these.
 const ADMIN_ROLES: &str = "'superuser$|^(azure_pg|supabase|mdb)_admin$'";

@@ -9,8 +9,8 @@ use towpath_postgres_wire::{Connection, Error, Tuple};
 use super::advice::{first_listed, grantable_role, missing_identities};
 use super::server::Server;
 use super::{Findings, USER, alter_each_sql, names, sql_list};
-use crate::database::{is_true, joined, parsed};
-use crate::publication::LACKS_IDENTITY;
+use crate::catalog::publication::LACKS_IDENTITY;
+use crate::server::database::{is_true, joined, parsed};
 use crate::settings::Settings;
 
 const KEY: &str = "table.include.list";

@@ -7,7 +7,7 @@ use towpath_postgres_wire::{quote_identifier, quote_literal};
 
 use super::types::{Member, Types};
 use super::{Definition, Flaw, FlawKind, oid_of};
-use crate::auto_backfill::fingerprint::EXCLUDED;
+use crate::catalog::fingerprint::EXCLUDED;
 
 /// The treatment of an excluded column that a condition tests. Like a copied column, it must be readable and published,
 /// and a change of its type or labels reloads the table.

@@ -8,7 +8,7 @@ use towpath_connect::Result;
 use towpath_postgres_wire::Connection;
 
 use super::{field, grouped};
-use crate::auto_backfill::survey::oid_array;
+use crate::catalog::survey::oid_array;
 
 /// An index or a generated column's expression.
 #[derive(Clone, PartialEq, Eq, Hash)]

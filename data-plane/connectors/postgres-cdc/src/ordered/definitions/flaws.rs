@@ -8,10 +8,10 @@ use towpath_copy::conditions::Filter;
 use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
 
 use super::{Definition, field, grouped, oid_of};
-use crate::auto_backfill::fingerprint::EXCLUDED;
-use crate::auto_backfill::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
-use crate::database::{is_true, quoted};
-use crate::publication::{LACKS_IDENTITY, partly_published_tables, publish_generated_sql};
+use crate::catalog::fingerprint::EXCLUDED;
+use crate::catalog::publication::{LACKS_IDENTITY, partly_published_tables, publish_generated_sql};
+use crate::catalog::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
+use crate::server::database::{is_true, quoted};
 use crate::settings::{Creation, Settings};
 
 /// The kinds of flaws, in the order in which their statements must run.

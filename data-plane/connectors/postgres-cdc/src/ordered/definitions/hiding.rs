@@ -8,8 +8,8 @@ use towpath_copy::messages::{Column, Secrets};
 
 use super::types::Member;
 use super::{Definition, Flaw, FlawKind, oid_of};
-use crate::auto_backfill::fingerprint::EXCLUDED;
-use crate::auto_backfill::inheritance::Lineage;
+use crate::catalog::fingerprint::EXCLUDED;
+use crate::catalog::inheritance::Lineage;
 use crate::ordered::rows::Treatment;
 
 impl Definition {

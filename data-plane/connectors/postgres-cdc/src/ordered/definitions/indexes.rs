@@ -8,9 +8,9 @@ use towpath_copy::messages::{Index, IndexPart};
 use towpath_postgres_wire::{Connection, Tuple};
 
 use super::{field, group, name_at, numbers, oid_of, referenced_columns};
-use crate::auto_backfill::fingerprint::{digest, hash};
-use crate::auto_backfill::survey::{Relation, Surveyed, oid_array};
-use crate::database::is_true;
+use crate::catalog::fingerprint::{digest, hash};
+use crate::catalog::survey::{Relation, Surveyed, oid_array};
+use crate::server::database::is_true;
 
 pub(super) struct IndexRow {
     pub(super) oid: u32,

@@ -11,8 +11,8 @@ use towpath_copy::messages::{Column, Composite, Enumeration, Label, Name, Type, 
 use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
 
 use super::{field, group, grouped, name_at, numbers, referenced_columns};
-use crate::auto_backfill::survey::{FIRST_USER_OID, Surveyed, oid_array};
-use crate::database::{is_true, parsed};
+use crate::catalog::survey::{FIRST_USER_OID, Surveyed, oid_array};
+use crate::server::database::{is_true, parsed};
 
 const INTERVAL: u32 = 1186;
 

@@ -11,10 +11,10 @@ use towpath_connect::Result;
 use towpath_copy::source::Scannable;
 use towpath_postgres_wire::{Connection, Error, Tuple};
 
-use crate::auto_backfill::fingerprint::{pack, unpack};
-use crate::database::joined;
+use crate::catalog::fingerprint::{pack, unpack};
 use crate::ordered::definitions::{Definition, field, grouped};
 use crate::ordered::names::name_check;
+use crate::server::database::joined;
 
 /// The first version with TID range scans.
 const MIN_VERSION: u32 = 140_000;

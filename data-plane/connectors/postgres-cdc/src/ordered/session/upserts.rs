@@ -13,11 +13,11 @@ use towpath_copy::conditions::Filter;
 use towpath_copy::source::RowChange;
 use towpath_postgres_wire::{Cell, Lsn, Message, Tuple, quote_identifier, quote_literal};
 
-use crate::database::{is_true, parsed, quoted};
 use crate::ordered::checks::Checks;
 use crate::ordered::definitions::{Definition, field};
 use crate::ordered::layouts::Mapping;
 use crate::ordered::loads::KEY_COLUMNS;
+use crate::server::database::{is_true, parsed, quoted};
 
 /// How long the stream waits for a locked table's large values, to spare the copy a reload.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{decode, encode, versions};
-use crate::auto_backfill::fingerprint::{Column, Fingerprint};
+use crate::catalog::fingerprint::{Column, Fingerprint};
 use crate::ordered::Definitions;
 
 /// Converts the stored tables to the upgraded server's catalog. Returns `None` if a table is missing, because this may

@@ -7,7 +7,7 @@ use towpath_copy::messages::user_type::Kind;
 use towpath_copy::messages::{Column, Table, UserType};
 use towpath_postgres_wire::Connection;
 
-use crate::auto_backfill::survey::oid_array;
+use crate::catalog::survey::oid_array;
 use crate::ordered::Definitions;
 
 pub(super) async fn read_index_extensions(

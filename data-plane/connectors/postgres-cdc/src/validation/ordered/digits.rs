@@ -6,7 +6,7 @@ use towpath_connect::Result;
 use towpath_copy::messages::{Column, SampledDigits, Table, Type, TypeKind};
 use towpath_postgres_wire::Connection;
 
-use crate::auto_backfill::survey::oid_array;
+use crate::catalog::survey::oid_array;
 use crate::ordered::Definitions;
 
 /// Returns the tables with their [`SampledDigits`]. The values are from the planner's statistics, so no table is read
