@@ -18,7 +18,6 @@ use crate::adapt::TLS_MODE;
 use crate::cluster::{Cluster, ClusterError, StoredConnectors};
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Code, Finding, Report, listed};
-use crate::settings::SINK_CLIENTS;
 use crate::tables::{INCLUDE_LIST, Table};
 use crate::types;
 use crate::validation::Validation;
@@ -393,25 +392,9 @@ impl<'a> Checker<'a> {
         if !target.target_names.is_empty() {
             config.insert(pipeline.format_key(), "${topic}");
         }
-        let sink = &mut pipeline.sinks[0];
-        let mut answer = self.validate(sink, config.clone(), RELOAD, check).await?;
-
-        // Retry with the names in `topics` if the worker ignored them, because workers of earlier releases check only
-        // that key.
-        if answer
-            .as_ref()
-            .is_some_and(|infos| infos.target.ignored_target_names)
-        {
-            config.remove("topics.regex");
-            config.insert("topics", target.target_names.join(","));
-            for client in SINK_CLIENTS
-                .iter()
-                .filter(|client| !sink.config.contains_key(client.key))
-            {
-                config.remove(client.key);
-            }
-            answer = self.validate(sink, config, RELOAD, check).await?;
-        }
+        let answer = self
+            .validate(&mut pipeline.sinks[0], config, RELOAD, check)
+            .await?;
 
         if let Some(mut infos) = answer {
             infos.warnings.retain(|warning| warning.key != OWN_COPY);

@@ -76,8 +76,7 @@ pub trait Cluster: Sync {
     /// The targets of the connected workers. After a leader change, this waits for a worker.
     async fn declared_targets(&self) -> Result<Vec<DeclaredTarget>, ClusterError>;
 
-    /// Returns `None` if no worker has the connector's class. An older worker answers `check` in the encoding of
-    /// [`check_settings`](towpath_types::copy::check_settings).
+    /// Returns `None` if no worker has the connector's class.
     async fn validate(
         &self,
         config: &ConnectorConfig,

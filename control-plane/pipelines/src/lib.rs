@@ -16,7 +16,6 @@ mod endpoint;
 mod error;
 mod glob;
 mod leftovers;
-mod legacy_text;
 mod parameters;
 mod pipeline;
 mod removed;

@@ -8,7 +8,6 @@ use towpath_types::secrets::HIDDEN;
 use towpath_wire::v1;
 
 use crate::cluster::ClusterError;
-use crate::legacy_text;
 use crate::pipeline::{Connector, Pipeline};
 use crate::tables::Table;
 use crate::wording::with_globs;
@@ -121,7 +120,7 @@ impl Finding {
 
     /// The finding for a connector that the cluster refused to validate.
     pub(crate) fn from_refusal(connector: &str, error: ClusterError) -> Self {
-        let code = match error.code.or_else(|| legacy_text::error_code(&error.message)) {
+        let code = match error.code {
             Some(ErrorCode::NeedsKafka) => Code::NeedsKafka,
             Some(_) | None => Code::Check,
         };

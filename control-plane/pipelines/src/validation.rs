@@ -50,25 +50,15 @@ impl Validation {
             warnings: answer.warnings,
             causes: answer.causes,
             preparation: None,
-            target: v1::CheckTargetResult::default(),
+            target: *answer.checked_target.unwrap_or_default(),
         };
 
-        // Without a typed result, the answer is from an older worker, or from a connector that wraps a source.
-        match check {
-            Some(CopyCheck::PrepareSource) => {
-                let preparation = match answer.prepared_source {
-                    Some(result) => Some(SourcePreparation::from(*result)),
-                    None => validation.legacy_preparation(),
-                };
-                validation.preparation = preparation.map(Box::new);
-            }
-            Some(CopyCheck::CheckTarget(_)) => {
-                validation.target = match answer.checked_target {
-                    Some(result) => *result,
-                    None => v1::CheckTargetResult::take_from_warnings(&mut validation.warnings),
-                };
-            }
-            None => {}
+        if matches!(check, Some(CopyCheck::PrepareSource)) {
+            let preparation = match answer.prepared_source {
+                Some(result) => Some(SourcePreparation::from(*result)),
+                None => validation.recommended_preparation(),
+            };
+            validation.preparation = preparation.map(Box::new);
         }
         validation
     }
@@ -132,7 +122,8 @@ impl Validation {
         self.causes.iter().any(|cause| cause.code == code)
     }
 
-    fn legacy_preparation(&self) -> Option<SourcePreparation> {
+    /// The preparation of a connector that wraps a source, and so forwards only its recommended values.
+    fn recommended_preparation(&self) -> Option<SourcePreparation> {
         check_settings::decode_preparation(self.recommended(check_settings::PREPARATION).first()?)
     }
 

@@ -241,17 +241,6 @@ fn refusal_without_the_keys_of_the_connector_keeps_its_reason() {
 }
 
 #[test]
-fn worker_of_an_earlier_release_gets_the_targets_as_topics() {
-    let cluster = Memory::new().on(SINK, |answer| {
-        answer.warn_of_unknown(TARGETS);
-        if answer.config["topics"] == "public.empty,public.orders" {
-            answer.warn("change.events.reload", "orders has rows");
-        }
-    });
-    assert_refused(&cluster.create(json!({})), &["orders has rows"]);
-}
-
-#[test]
 fn omitted_schemas_and_unmatched_globs_are_named() {
     let cluster = Memory::with_tables(&["public.a", "public.b", "sales.c", "_towpath_x.stream"]);
     for ordered in [false, true] {

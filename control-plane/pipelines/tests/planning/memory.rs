@@ -35,8 +35,8 @@ pub(crate) struct Memory {
     pub(crate) forbidden: &'static str,
     pub(crate) connector_quota: Option<usize>,
     pub(crate) targets: Vec<DeclaredTarget>,
-    /// Whether the workers answer without the results of `PrepareSource` and `CheckTarget`.
-    pub(crate) has_old_workers: bool,
+    /// Whether the source is a connector that wraps another one, so that its preparation has no typed result.
+    pub(crate) has_wrapped_source: bool,
     pub(crate) is_command_line: bool,
     tables: Vec<String>,
     rules: Vec<(&'static str, Rule)>,
@@ -307,8 +307,11 @@ impl Cluster for Memory {
             return Err(refusal);
         }
 
-        if let Some(check) = check.filter(|_| !self.has_old_workers) {
-            answer.move_to_result(check);
+        if let Some(check) = check {
+            let is_wrapped = self.has_wrapped_source && matches!(check, CopyCheck::PrepareSource);
+            if !is_wrapped {
+                answer.move_to_result(check);
+            }
         }
         let info = |(key, values)| json!({"definition": {"name": key}, "value": {"name": key, "recommended_values": values}});
         let configs = Vec::from_iter(answer.keys.into_iter().map(info).chain(answer.errors));

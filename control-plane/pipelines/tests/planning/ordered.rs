@@ -118,8 +118,8 @@ fn script_names_the_role_even_if_it_equals_the_password() {
 }
 
 #[test]
-fn old_and_new_workers_lead_to_the_same_plan() {
-    let [old, new] = [true, false].map(|has_old_workers| {
+fn wrapped_and_plain_sources_lead_to_the_same_plan() {
+    let [wrapped, plain] = [true, false].map(|has_wrapped_source| {
         let mut cluster = Memory::new()
             .on(SOURCE, |answer| answer.prepare("GRANT SELECT ON t TO \0;"))
             .on(SINK, |answer| {
@@ -130,17 +130,21 @@ fn old_and_new_workers_lead_to_the_same_plan() {
                     answer.warn("copy.check.tables", "orders exists");
                 }
             });
-        cluster.has_old_workers = has_old_workers;
+        cluster.has_wrapped_source = has_wrapped_source;
         cluster.check(json!({"ordered": true, "allow_existing": true, "adopt": true}))
     });
 
-    assert_eq!(old, new);
-    assert_eq!(new.script, "GRANT SELECT ON t TO \"cdc\";");
-    let codes: Vec<_> = new.findings.iter().map(|finding| finding.code.as_str()).collect();
-    assert_eq!(codes.len(), 3, "{new:?}");
+    assert_eq!(wrapped, plain);
+    assert_eq!(plain.script, "GRANT SELECT ON t TO \"cdc\";");
+    let codes: Vec<_> = plain
+        .findings
+        .iter()
+        .map(|finding| finding.code.as_str())
+        .collect();
+    assert_eq!(codes.len(), 3, "{plain:?}");
     assert!(
         codes.contains(&"adopted") && codes.contains(&"taken-name"),
-        "{new:?}"
+        "{plain:?}"
     );
 }
 
@@ -203,12 +207,11 @@ fn existing_slot_is_reused_only_if_it_is_idle_and_belongs_to_an_adopted_copy() {
 }
 
 #[test]
-fn missing_kafka_is_blamed_on_the_format_by_its_code_or_an_older_workers_text() {
-    const OLDER: &str = "this connector needs Kafka, but the server runs only ordered copies";
+fn missing_kafka_is_blamed_on_the_format_by_its_code_only() {
+    const TEXT: &str = "this connector needs Kafka, but the server runs only ordered copies";
     for (code, message, keys) in [
         (Some(ErrorCode::NeedsKafka), "reworded", &["ordered"][..]),
-        (None, OLDER, &["ordered"][..]),
-        (Some(ErrorCode::Unrecognized), OLDER, &["", ""][..]),
+        (Some(ErrorCode::Unrecognized), TEXT, &["", ""][..]),
     ] {
         let cluster = Memory::new()
             .on(SOURCE, move |answer| answer.refuse(code, message))

@@ -20,7 +20,7 @@ impl v1::ValidateConfig {
         self
     }
 
-    /// Replaces `check_target` with the settings that an older worker, or a plugin, reads.
+    /// Replaces `check_target` with the settings that a plugin reads.
     pub fn move_check_to_settings(&mut self) {
         let Some(check) = self.check_target.take() else {
             return;
@@ -35,7 +35,7 @@ impl v1::ValidateConfig {
 }
 
 impl v1::CheckTargetResult {
-    /// Removes the warnings with which an older worker, or a plugin, answers the settings of a check.
+    /// Removes the warnings with which a plugin answers the settings of a check.
     pub fn take_from_warnings(warnings: &mut Vec<v1::ConfigWarning>) -> Self {
         let mut result = Self::default();
         for warning in std::mem::take(warnings) {
@@ -48,7 +48,6 @@ impl v1::CheckTargetResult {
                 SinkWarning::Adoption => result.adoptions.push(warning.message),
                 SinkWarning::Released => result.is_released = true,
                 SinkWarning::TakenName => result.taken_names.push(warning.message),
-                SinkWarning::IgnoredTargetNames => result.ignored_target_names = true,
                 SinkWarning::Irrelevant => {}
                 SinkWarning::Ordinary => warnings.push(warning),
             }

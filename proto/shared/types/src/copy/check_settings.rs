@@ -1,7 +1,6 @@
 //! Encodes the types of [`check`](super::check) as settings, recommended values and warnings. No other module knows this
 //! encoding, which `docs/reference/copy-stream.md` documents, and which must not change. It serves:
 //!
-//! - leaders and workers that lack the messages `PrepareSource` and `CheckTarget`;
 //! - clients of the validation API;
 //! - the stable plugin API. A sink's validation takes only a configuration and returns only warnings, and a connector
 //!   that wraps a source forwards only its recommended values.
@@ -44,8 +43,6 @@ pub enum SinkWarning {
     Released,
     /// A name is taken in the target.
     TakenName,
-    /// The sink does not know [`TargetCheck::target_names`].
-    IgnoredTargetNames,
     /// The warning is about the encoding, for example a key that only a PostgreSQL target reads. Users must not see it.
     Irrelevant,
     /// The warning is for the user.
@@ -162,7 +159,6 @@ impl SinkWarning {
     /// Classifies a warning that the sink does not know `key`.
     pub fn for_unknown_key(key: &str) -> Self {
         match key {
-            TARGETS => Self::IgnoredTargetNames,
             COLLATION | DEFINITIONS | DEPENDENCIES | EXTENSIONS | FINGERPRINT | TABLES => Self::Irrelevant,
             _ => Self::Ordinary,
         }
