@@ -23,6 +23,7 @@ mod offsets;
 mod pipelines;
 mod placement;
 mod plugins;
+mod previous_release;
 mod records;
 mod rest;
 mod retry_policy;

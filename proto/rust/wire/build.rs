@@ -46,6 +46,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             ".towpath.v1.ListPipelinesResponse.supports_column_rules",
             "#[serde(skip)]",
         )
+        .field_attribute(".towpath.v1.ListPipelinesResponse.protocol", "#[serde(default)]")
         .field_attribute(".towpath.v1.PipelineFinding.field", "#[serde(default)]")
         .field_attribute(".towpath.v1.ResyncRequest.tables", "#[serde(default)]")
         .field_attribute(".towpath.v1.CopyTable.changed_values", "#[serde(default)]")

@@ -15,12 +15,8 @@ impl Cluster {
             Self::Rest(rest) => if_found(rest.get(&connector_path(name, "/diagnostics")).await),
             Self::Grpc(grpc) => {
                 let request = v1::GetDiagnosticsRequest { name: name.into() };
-                let answer = grpc.ask(ConnectorsClient::get_diagnostics, request);
-                match answer.await {
-                    Ok(diagnostics) => Ok(Some(diagnostics.into())),
-                    Err(ApiError::NoSuchMethod { .. }) => Ok(None),
-                    Err(error) => Err(error),
-                }
+                let diagnostics = grpc.ask(ConnectorsClient::get_diagnostics, request).await?;
+                Ok(Some(diagnostics.into()))
             }
         }
     }

@@ -12,6 +12,8 @@ use crate::untrusted_text::sanitize_line;
 const NOT_TLS: &str = "InvalidContentType";
 /// The start of a sentence in validation errors that refers to a REST endpoint, which does not help kcctl users.
 const ENDPOINT_ADVICE: &str = "You can also find the above list of errors at the endpoint";
+const UPGRADE_ADVICE: &str = "upgrade Towpath's control plane and workers, or use the kcctl of their release; `kcctl info` \
+                              shows the cluster's version";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
@@ -46,10 +48,8 @@ pub(crate) enum ApiError {
     NeedsTowpath { url: String, what: &'static str },
     #[error("{url} has no pipelines API: it is plain Kafka Connect or an older Towpath")]
     NoPipelines { url: String },
-    #[error("the server is too old for `--where`, `--target-schema` and `--embed`")]
-    NoShaping,
-    #[error("the server is too old for `--exclude-columns` and `--mask`")]
-    NoColumnRules,
+    #[error("the server is too old for {what}")]
+    ServerTooOld { what: &'static str },
 }
 
 impl ApiError {
@@ -158,20 +158,18 @@ impl ApiError {
                  all with `--no-wait`"
                     .into(),
             ),
-            Self::UnexpectedResponse { .. } | Self::NoSuchMethod { .. } => Some("check the URL of the cluster, `kcctl config current-context` shows it".into()),
+            Self::UnexpectedResponse { .. } => Some("check the URL of the cluster, `kcctl config current-context` shows it".into()),
             Self::NeedsGrpc { .. } => Some(
                 "use `--cluster grpc://HOST:7083` with the host of a control plane node; an HTTP/1 proxy, plain Kafka Connect and a worker of an older Towpath cannot do it".into(),
             ),
-            Self::NeedsTowpath { .. } => Some(
+            Self::NeedsTowpath { .. } => Some(format!(
                 "`kcctl describe connector NAME` shows states, errors and workers of any Kafka Connect; the rest is in the \
-                 logs of these workers"
-                    .into(),
-            ),
-            Self::NoPipelines { .. } | Self::NoShaping | Self::NoColumnRules => Some(
-                "upgrade Towpath's control plane and workers, or use the kcctl of their release; `kcctl info` shows the \
-                 cluster's version"
-                    .into(),
-            ),
+                 logs of these workers. If this is Towpath, {UPGRADE_ADVICE}"
+            )),
+            Self::NoSuchMethod { .. } => Some(format!(
+                "check the URL of the cluster, `kcctl config current-context` shows it. If it is right, {UPGRADE_ADVICE}"
+            )),
+            Self::NoPipelines { .. } | Self::ServerTooOld { .. } => Some(UPGRADE_ADVICE.into()),
             Self::Refused { .. } => None,
         }
     }
@@ -201,35 +199,9 @@ mod tests {
     const REBALANCE: &str = "Request cannot be completed because a rebalance is expected";
 
     #[test]
-    fn errors_of_older_releases_are_recognized_by_their_text() {
+    fn errors_of_kafka_connect_are_recognized_by_their_text() {
         for (status, message, code) in [
             (409, "Connector a already exists", ErrorCode::AlreadyExists),
-            (
-                409,
-                "Connector a cannot start a run: it is paused",
-                ErrorCode::RunRejected,
-            ),
-            (
-                409,
-                "Connector a cannot be verified: it is paused",
-                ErrorCode::VerificationRejected,
-            ),
-            (
-                503,
-                "The worker that should handle the request is gone or busy: try again",
-                ErrorCode::NoWorker,
-            ),
-            (
-                400,
-                "tenant \"t\" has 2 connectors, and its quota is 2; delete one",
-                ErrorCode::OverQuota,
-            ),
-            (
-                403,
-                "`connector.history` needs the role editor",
-                ErrorCode::MissingRole,
-            ),
-            (403, "`unknown` needs the role admin", ErrorCode::UnknownRoute),
             (404, "HTTP 404 Not Found", ErrorCode::UnknownRoute),
         ] {
             assert!(ApiError::refused(status, message).has_code(code), "{message}");

@@ -1,4 +1,4 @@
-//! Reads health verdicts and readiness, and acknowledges known loss. Kafka Connect and older Towpath versions lack these.
+//! Reads health verdicts and readiness, and acknowledges known loss. Kafka Connect lacks these.
 
 use std::collections::BTreeMap;
 
@@ -103,7 +103,6 @@ async fn list(rest: &Rest) -> Result<Vec<ConnectorHealth>, ApiError> {
 /// proxy in front of Kafka Connect may forbid the paths that it does not know.
 fn default_if_unsupported<T: Default>(answer: Result<T, ApiError>) -> Result<T, ApiError> {
     match answer {
-        Err(ApiError::NoSuchMethod { .. }) => Ok(T::default()),
         Err(error) if error.is_not_found() || error.is_forbidden() => Ok(T::default()),
         answer => answer,
     }

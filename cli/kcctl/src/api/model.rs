@@ -7,7 +7,6 @@ use serde_json::Value;
 use towpath_types::{ConnectorConfig, ErrorCode};
 
 use super::{ConfigWarning, WarningKind};
-use crate::kafka_connect_text;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ServerInfo {
@@ -91,7 +90,7 @@ pub(crate) struct ConfigInfos {
     pub(crate) error_count: u64,
     #[serde(default)]
     configs: Vec<ConfigInfo>,
-    /// Warnings about settings. Empty for Kafka Connect and older Towpath versions, which report none.
+    /// Warnings about settings. Empty for Kafka Connect, which reports none.
     #[serde(default)]
     pub(crate) warnings: Vec<ConfigWarning>,
     #[serde(default)]
@@ -103,12 +102,8 @@ pub(crate) struct ConfigInfos {
 pub(crate) struct ErrorCodes(BTreeMap<String, String>);
 
 impl ErrorCodes {
-    /// The code of one of a key's errors.
-    pub(crate) fn get(&self, key: &str, message: &str) -> Option<ErrorCode> {
-        match self.0.get(message) {
-            Some(name) => ErrorCode::from_name(name),
-            None => kafka_connect_text::validation_code(key, message),
-        }
+    pub(crate) fn get(&self, message: &str) -> Option<ErrorCode> {
+        ErrorCode::from_name(self.0.get(message)?)
     }
 }
 
@@ -158,9 +153,8 @@ impl ConfigInfos {
     pub(crate) fn assume_stopped(&mut self) {
         for value in self.configs.iter_mut().filter_map(|config| config.value.as_mut()) {
             let Some(errors) = &mut value.errors else { continue };
-            let is_conflict = |error: &mut String| {
-                self.error_codes.get(&value.name, error) == Some(ErrorCode::ResourceInUse)
-            };
+            let is_conflict =
+                |error: &mut String| self.error_codes.get(error) == Some(ErrorCode::ResourceInUse);
             for error in errors.extract_if(.., is_conflict) {
                 // Strip the key from the message, because the warning already names it.
                 let reason = error

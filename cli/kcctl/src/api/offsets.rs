@@ -8,10 +8,11 @@ use towpath_types::TargetState;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
 
+use super::ApiError;
 use super::cluster::Cluster;
+use super::grpc::map_unsupported;
 use super::model::Offsets;
 use super::rest::connector_path;
-use super::{ApiError, if_found};
 
 #[derive(Deserialize)]
 struct Message {
@@ -59,19 +60,19 @@ impl Cluster {
         }
     }
 
-    /// Asks the server to store a backfill request, and returns the connector's target state. Returns `None` if the
-    /// server is too old for that.
+    /// Asks the server to store a backfill request, and returns the connector's target state.
     pub(crate) async fn backfill(
         &self,
         name: &str,
         request: &BackfillRequest,
-    ) -> Result<Option<TargetState>, ApiError> {
+    ) -> Result<TargetState, ApiError> {
+        const WHAT: &str = "a backfill";
         match self {
             Self::Rest(rest) => {
                 let path = connector_path(name, "/backfill");
-                let body = json!(request);
-                let accepted = if_found(rest.post::<BackfillAccepted>(&path, &body).await)?;
-                Ok(accepted.map(|accepted| accepted.target_state))
+                let answer = rest.post::<BackfillAccepted>(&path, &json!(request)).await;
+                let accepted = answer.map_err(|error| rest.map_unsupported(error, WHAT))?;
+                Ok(accepted.target_state)
             }
             Self::Grpc(grpc) => {
                 let request = v1::BackfillRequest {
@@ -80,10 +81,9 @@ impl Cluster {
                     condition: request.condition.clone(),
                     cancel: request.cancel,
                 };
-                match grpc.ask(ConnectorsClient::backfill, request).await {
-                    Err(ApiError::NoSuchMethod { .. }) => Ok(None),
-                    answer => Ok(Some(answer?.target_state().into())),
-                }
+                let answer = grpc.ask(ConnectorsClient::backfill, request).await;
+                let accepted = answer.map_err(|error| map_unsupported(error, WHAT))?;
+                Ok(accepted.target_state().into())
             }
         }
     }

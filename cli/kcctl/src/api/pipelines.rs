@@ -2,36 +2,22 @@
 
 use percent_encoding::utf8_percent_encode;
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
+use towpath_types::Protocol;
 use towpath_wire::v1;
 use towpath_wire::v1::pipelines_client::PipelinesClient;
 
-use super::ApiError;
 use super::cluster::Cluster;
 use super::grpc::{Client, MAX_ANSWER_BYTES, TracedChannel, map_unsupported};
 use super::rest::ENCODED;
-use crate::kafka_connect_text;
+use super::{ApiError, previous_release};
 use crate::untrusted_text::sanitize_trace;
 
 const WHAT: &str = "a pipeline";
-/// The request fields that older servers lack. Their REST API rejects them, but their gRPC API would ignore them.
-const SHAPING_FIELDS: [&str; 6] = [
-    "conditions",
-    "target_schemas",
-    "embeds",
-    "remove_conditions",
-    "remove_target_schemas",
-    "remove_embeds",
-];
-
-/// The fields that servers lack until a later release than [`SHAPING_FIELDS`].
-const COLUMN_FIELDS: [&str; 5] = [
-    "exclude_columns",
-    "masks",
-    "remove_exclude_columns",
-    "remove_masks",
-    "update_rules",
-];
+/// The text with which the REST API of every release rejects a field that it lacks. That error has no code.
+const UNKNOWN_FIELD: &str = "unknown field `";
+/// What a server is too old for, if no option is to blame.
+const THIS_KCCTL: &str = "this kcctl";
 
 impl Client for PipelinesClient<TracedChannel> {
     fn from_channel(channel: TracedChannel) -> Self {
@@ -41,11 +27,7 @@ impl Client for PipelinesClient<TracedChannel> {
 
 impl Cluster {
     pub(crate) async fn pipelines(&self) -> Result<Vec<v1::Pipeline>, ApiError> {
-        let listed: v1::ListPipelinesResponse = self.require_pipelines(match self {
-            Self::Rest(rest) => rest.get("/pipelines").await,
-            Self::Grpc(grpc) => grpc.ask(PipelinesClient::list, v1::ListPipelinesRequest {}).await,
-        })?;
-        Ok(listed.pipelines)
+        Ok(self.list_pipelines().await?.pipelines)
     }
 
     pub(crate) async fn pipeline(&self, name: &str) -> Result<v1::Pipeline, ApiError> {
@@ -64,10 +46,13 @@ impl Cluster {
         &self,
         request: &v1::CreatePipelineRequest,
     ) -> Result<v1::PipelinePlan, ApiError> {
-        let body = self.supported_body(json!(request)).await?;
+        self.require_options(previous_release::new_option_of_create(request))
+            .await?;
+
         self.require_pipelines(match self {
             Self::Rest(rest) => {
                 let path = pipeline_path(&request.name, "/check");
+                let body = previous_release::create_body(request);
                 rest.send_long(Method::POST, &path, Some(&body)).await
             }
             Self::Grpc(grpc) => grpc.ask_long(PipelinesClient::check, request.clone()).await,
@@ -78,10 +63,13 @@ impl Cluster {
         &self,
         request: &v1::CreatePipelineRequest,
     ) -> Result<v1::PipelinePlan, ApiError> {
-        let body = self.supported_body(json!(request)).await?;
+        self.require_options(previous_release::new_option_of_create(request))
+            .await?;
+
         self.require_pipelines(match self {
             Self::Rest(rest) => {
                 let path = pipeline_path(&request.name, "");
+                let body = previous_release::create_body(request);
                 rest.send_long(Method::PUT, &path, Some(&body)).await
             }
             Self::Grpc(grpc) => grpc.ask_long(PipelinesClient::create, request.clone()).await,
@@ -92,11 +80,13 @@ impl Cluster {
         &self,
         request: &v1::ChangePipelineRequest,
     ) -> Result<v1::PipelinePlan, ApiError> {
-        let body = self.supported_body(json!(request)).await?;
+        self.require_options(previous_release::new_option_of_change(request))
+            .await?;
+
         self.require_pipelines(match self {
             Self::Rest(rest) => {
                 let path = pipeline_path(&request.name, "");
-                rest.send_long(Method::PATCH, &path, Some(&body)).await
+                rest.send_long(Method::PATCH, &path, Some(&json!(request))).await
             }
             Self::Grpc(grpc) => grpc.ask_long(PipelinesClient::change, request.clone()).await,
         })
@@ -130,53 +120,42 @@ impl Cluster {
         Ok(deleted.resources)
     }
 
-    /// Omits the unused fields that an older server would reject. Fails if the server would ignore a used one.
-    async fn supported_body(&self, mut body: Value) -> Result<Value, ApiError> {
-        if let Some(fields) = body.as_object_mut() {
-            fields.retain(|name, value| match name.as_str() {
-                "adopt" => *value == json!(true),
-                "update_rules" => !value.is_null(),
-                name => {
-                    !(SHAPING_FIELDS.contains(&name) || COLUMN_FIELDS.contains(&name)) || *value != json!([])
-                }
-            });
-        }
-
-        let uses = |names: &[&str]| names.iter().any(|name| body.get(name).is_some());
-        let uses_shaping = uses(&SHAPING_FIELDS);
-        let uses_columns = uses(&COLUMN_FIELDS);
-        if let Self::Grpc(grpc) = self
-            && (uses_shaping || uses_columns)
-        {
-            let listed = Box::pin(grpc.ask(PipelinesClient::list, v1::ListPipelinesRequest {})).await;
-            let listed = self.require_pipelines(listed)?;
-            if uses_columns && !listed.supports_column_rules {
-                return Err(ApiError::NoColumnRules);
-            }
-            if !listed.supports_shaping {
-                return Err(ApiError::NoShaping);
-            }
-        }
-        Ok(body)
+    async fn list_pipelines(&self) -> Result<v1::ListPipelinesResponse, ApiError> {
+        self.require_pipelines(match self {
+            Self::Rest(rest) => rest.get("/pipelines").await,
+            Self::Grpc(grpc) => grpc.ask(PipelinesClient::list, v1::ListPipelinesRequest {}).await,
+        })
     }
 
-    /// Maps the error for an unknown route or method to `NoPipelines`, and that for an unknown field to its feature.
+    /// Fails unless the server knows all options of a request. `new_option` is one that the previous release lacks.
+    async fn require_options(&self, new_option: Option<&'static str>) -> Result<(), ApiError> {
+        // REST rejects an unknown field. gRPC would silently drop it, even if it hides rows or columns.
+        if new_option.is_none() && matches!(self, Self::Rest(_)) {
+            return Ok(());
+        }
+
+        let listed = Box::pin(self.list_pipelines()).await?;
+        if Protocol::new(listed.protocol) >= Protocol::CURRENT {
+            return Ok(());
+        }
+        match new_option {
+            None if previous_release::is_reached_by(&listed) => Ok(()),
+            option => Err(ApiError::ServerTooOld {
+                what: option.unwrap_or(THIS_KCCTL),
+            }),
+        }
+    }
+
+    /// Maps the error for an unknown route or method to `NoPipelines`, and that for an unknown field to `ServerTooOld`.
     fn require_pipelines<T>(&self, answer: Result<T, ApiError>) -> Result<T, ApiError> {
         let answer = answer.map_err(|error| match self {
             Self::Rest(rest) => rest.map_unsupported(error, WHAT),
             Self::Grpc(_) => map_unsupported(error, WHAT),
         });
-        let lacks = |names: &[&str], message: &str| {
-            let mut names = names.iter();
-            names.any(|name| kafka_connect_text::is_unknown_field(message, name))
-        };
         answer.map_err(|error| match error {
             ApiError::Refused {
                 code: None, message, ..
-            } if lacks(&SHAPING_FIELDS, &message) => ApiError::NoShaping,
-            ApiError::Refused {
-                code: None, message, ..
-            } if lacks(&COLUMN_FIELDS, &message) => ApiError::NoColumnRules,
+            } if message.contains(UNKNOWN_FIELD) => ApiError::ServerTooOld { what: THIS_KCCTL },
             ApiError::NeedsTowpath { url, .. } => ApiError::NoPipelines { url },
             // Sanitize the message, because it may quote a database's names and errors.
             ApiError::Refused {

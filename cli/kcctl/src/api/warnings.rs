@@ -39,8 +39,7 @@ impl fmt::Display for ConfigWarning {
 }
 
 impl Cluster {
-    /// Returns the settings of a stored connector that are not honored. Kafka Connect and older Towpath versions report
-    /// none.
+    /// Returns the settings of a stored connector that are not honored. Kafka Connect reports none.
     pub(crate) async fn warnings(&self, name: &str) -> Result<Vec<ConfigWarning>, ApiError> {
         match self {
             Self::Rest(rest) => {
@@ -53,14 +52,8 @@ impl Cluster {
             }
             Self::Grpc(grpc) => {
                 let request = v1::GetWarningsRequest { name: name.into() };
-                let answer = grpc.ask(ConnectorsClient::get_warnings, request);
-                match answer.await {
-                    Ok(answer) => Ok(answer.warnings.into_iter().map(Into::into).collect()),
-                    Err(ApiError::NoSuchMethod { .. }) => Ok(Vec::new()),
-                    // Older Towpath versions reject unknown methods as forbidden unless the caller is an admin.
-                    Err(error) if error.is_forbidden() => Ok(Vec::new()),
-                    Err(error) => Err(error),
-                }
+                let answer = grpc.ask(ConnectorsClient::get_warnings, request).await?;
+                Ok(answer.warnings.into_iter().map(Into::into).collect())
             }
         }
     }

@@ -1,15 +1,13 @@
-//! `backfill`: requests or cancels an incremental snapshot by adding a signal to the connector's offset. The server does
-//! that if it can, and otherwise this command does.
+//! `backfill`: asks the server to start or cancel an incremental snapshot.
 
 use clap::Args;
 use serde_json::json;
-use towpath_rest::backfill::{BackfillRequest, NATIVE_KEY, drops_slot_on_stop, reasons, retain_current};
+use towpath_rest::backfill::{BackfillRequest, NATIVE_KEY, reasons};
 use towpath_rest::shell_word;
+use towpath_types::TargetState;
 use towpath_types::debezium::native_connector;
-use towpath_types::{ConnectorConfig, TargetState};
 
-use super::lifecycle::await_stopped;
-use crate::api::{ApiError, Change, Offsets};
+use crate::api::ApiError;
 use crate::args::OutputArgs;
 use crate::failure::CommandError;
 use crate::output::Outcomes;
@@ -48,11 +46,9 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
                 .any(|key| key.get("name").is_some_and(|name| name == NATIVE_KEY))
         }
     };
+    // Kafka Connect lacks the route, so it cannot give this advice.
     if !is_native {
         return Err(refusal(args, reasons::NOT_NATIVE));
-    }
-    if drops_slot_on_stop(&config) {
-        return Err(refusal(args, reasons::DROPS_SLOT));
     }
 
     let request = BackfillRequest {
@@ -65,13 +61,9 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
     }
 
     let requested = cluster.backfill(name, &request).await;
-    let requested = requested.inspect_err(|error| warn_of_unknown_outcome(session, name, error));
-    let is_running = match requested? {
-        Some(target) => target == TargetState::Running,
-        None => signal_while_stopped(session, args, &config, &request).await?,
-    };
+    let target = requested.inspect_err(|error| warn_of_unknown_outcome(session, name, error))?;
 
-    report(session, args, is_running);
+    report(session, args, target == TargetState::Running);
     if !args.cancel && status.tasks.iter().any(|task| task.status.state == "FAILED") {
         session.printer.warning(&format!(
             "the task had failed, and the backfill waits until the cause is fixed; see `kcctl describe connector {}`",
@@ -91,55 +83,6 @@ pub(super) fn warn_of_unknown_outcome(session: &Session<'_>, name: &str, error: 
             shell_word(name)
         ));
     }
-}
-
-/// Stops the connector, stores the signal and restores the connector's state, with one request for each step. Returns
-/// whether the connector was resumed.
-async fn signal_while_stopped(
-    session: &Session<'_>,
-    args: &BackfillArgs,
-    config: &ConnectorConfig,
-    request: &BackfillRequest,
-) -> Result<bool, CommandError> {
-    let cluster = &session.cluster;
-    let name = args.name.as_str();
-    // Use the stored target state, because the status does not show that a failed or unassigned connector is paused,
-    // and it lags behind a recent change.
-    let stored = cluster.stored(true).await?.remove(name);
-    let restore = match stored.and_then(|connector| connector.state) {
-        Some(TargetState::Stopped) => None,
-        Some(TargetState::Paused) => Some((Change::Pause, "pause")),
-        Some(TargetState::Running) => Some((Change::Resume, "resume")),
-        None => return Err(refusal(args, "the cluster does not report its target state")),
-    };
-
-    let argument = shell_word(name);
-    if let Some((_, verb)) = restore {
-        session.printer.warning(&format!(
-            "stopping connector {name} for a moment; if this command is interrupted, run \
-             `kcctl {verb} connector {argument}`, and then repeat it"
-        ));
-        cluster.change(name, Change::Stop).await?;
-    }
-
-    let requested = store_signal(session, args, config, request).await;
-    if let Some((change, verb)) = restore
-        && let Err(error) = cluster.change(name, change).await
-    {
-        let outcome = if requested.is_ok() {
-            "was"
-        } else {
-            "may not have been"
-        };
-        let what = if args.cancel { "cancellation" } else { "backfill" };
-        session.printer.warning(&format!(
-            "the {what} {outcome} requested, and the connector is still stopped; run `kcctl {verb} connector {argument}`"
-        ));
-        return requested.and(Err(error.into()));
-    }
-
-    requested?;
-    Ok(matches!(restore, Some((Change::Resume, _))))
 }
 
 fn report(session: &Session<'_>, args: &BackfillArgs, is_running: bool) {
@@ -168,27 +111,6 @@ fn report(session: &Session<'_>, args: &BackfillArgs, is_running: bool) {
         json!({"name": name, "action": action, "tables": args.tables}),
     );
     outcomes.finish();
-}
-
-/// Stores the signal in the offset, after the connector has checked the tables and the condition.
-async fn store_signal(
-    session: &Session<'_>,
-    args: &BackfillArgs,
-    config: &ConnectorConfig,
-    request: &BackfillRequest,
-) -> Result<(), CommandError> {
-    await_stopped(session, &args.name).await?;
-    let mut offsets = session.cluster.offsets(&args.name).await?.offsets;
-    retain_current(&mut offsets, config, |entry| entry.partition["server"].as_str());
-    let Some(offset) = offsets.first_mut().and_then(|entry| entry.offset.as_object_mut()) else {
-        return Err(refusal(args, reasons::NO_OFFSET));
-    };
-    request.add_to(offset).map_err(|reason| refusal(args, reason))?;
-    session
-        .cluster
-        .alter_offsets(&args.name, &Offsets { offsets })
-        .await?;
-    Ok(())
 }
 
 fn refusal(args: &BackfillArgs, reason: &'static str) -> CommandError {

@@ -25,7 +25,7 @@ impl Session<'_> {
             Err(error) if error.is_transient() || matches!(error, ApiError::Unauthorized) => {
                 return Err(error);
             }
-            // Treat other errors as an empty list, because an older server or a gateway may lack the route.
+            // Treat other errors as an empty list, because Kafka Connect or a gateway may lack the route.
             listed => listed.unwrap_or_default(),
         };
         pipelines.retain(|pipeline| pipeline.name == name);

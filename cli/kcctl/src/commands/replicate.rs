@@ -18,7 +18,6 @@ use super::pipelines::plan;
 use crate::api::if_found;
 use crate::args::OutputArgs;
 use crate::failure::{Attempt, CommandError, ReplicateError};
-use crate::kafka_connect_text;
 use crate::libpq::{self, Client};
 use crate::output::{Format, Outcomes};
 use crate::passwords;
@@ -243,16 +242,9 @@ fn lacks_password(plan: &v1::PipelinePlan, field: &str) -> bool {
         |name: &String| ["source_url", "target_urls"].contains(&name.as_str()) && name != field;
     plan.findings.iter().any(|finding| {
         let is_about_other = [&finding.field, &finding.key].into_iter().any(is_other_url);
-        finding.severity == "ERROR" && needs_password(finding) && !is_about_other
+        let needs_password = finding.code == ErrorCode::NeedsPassword.as_str();
+        finding.severity == "ERROR" && needs_password && !is_about_other
     })
-}
-
-fn needs_password(finding: &v1::PipelineFinding) -> bool {
-    match finding.code.as_str() {
-        // This code means that a finding has no specific one, as with an older leader or worker.
-        "check" => kafka_connect_text::needs_password(&finding.message),
-        code => code == ErrorCode::NeedsPassword.as_str(),
-    }
 }
 
 /// Fails with `error` after Ctrl-C.

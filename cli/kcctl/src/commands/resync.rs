@@ -39,8 +39,8 @@ pub(super) async fn run(session: &Session<'_>, args: &ResyncArgs) -> Result<(), 
     }
 }
 
-/// Requests the resync of an ordered copy. The request goes to the source connector, which also works with an older
-/// server.
+/// Requests the resync of an ordered copy. The request goes to the source connector, which need not belong to a
+/// pipeline.
 async fn resync_ordered(
     session: &Session<'_>,
     args: &ResyncArgs,

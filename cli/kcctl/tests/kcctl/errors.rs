@@ -75,19 +75,6 @@ fn rejected_run_is_not_retried_whatever_its_message() {
 }
 
 #[test]
-fn run_that_an_older_release_rejects_without_a_code_is_not_retried() {
-    let server = RestServer::golden(&[]);
-    let conflict = r#"{"error_code":409,"message":"Connector src cannot start a run: run 1 is in progress"}"#;
-    server.answer("POST /connectors/src/runs", 409, conflict);
-    let output = Kcctl::for_server(&server).run(&["run", "src"]);
-    output.fails(
-        1,
-        "error: Connector src cannot start a run: run 1 is in progress\n",
-    );
-    assert_eq!(server.changes().len(), 1);
-}
-
-#[test]
 fn request_to_an_unresponsive_server_times_out() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let kcctl = Kcctl::at(&format!("http://{}", listener.local_addr().unwrap()));

@@ -15,11 +15,13 @@ use towpath_wire::v1::events_server::EventsServer;
 use towpath_wire::v1::members_server::MembersServer;
 use towpath_wire::v1::monitoring_server::MonitoringServer;
 use towpath_wire::v1::plugins_server::{Plugins, PluginsServer};
+use towpath_wire::v1::verdicts_server::VerdictsServer;
 use towpath_wire::v1::workers_server::WorkersServer;
 
 use crate::member_service::FakeMembers;
 use crate::monitoring_service::FakeMonitoring;
 use crate::recording::{Recorded, recorded};
+use crate::verdict_service::NoVerdicts;
 use crate::worker_service::FakeWorkers;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -70,6 +72,7 @@ impl GrpcServer {
                     .add_service(EventsServer::new(serving.clone()))
                     .add_service(MembersServer::new(FakeMembers::default()))
                     .add_service(MonitoringServer::new(FakeMonitoring::new(serving.clone())))
+                    .add_service(VerdictsServer::new(NoVerdicts))
                     .add_service(WorkersServer::new(FakeWorkers::new(serving)))
                     .serve_with_incoming_shutdown(
                         tokio_stream::wrappers::TcpListenerStream::new(listener),
@@ -215,9 +218,8 @@ impl Connectors for Fake {
         Ok(Response::new(v1::ConnectorDiagnostics { name, units }))
     }
 
-    /// Unimplemented, as in an older Towpath.
     async fn get_warnings(&self, _request: Request<v1::GetWarningsRequest>) -> Answer<v1::ConfigWarnings> {
-        Err(Status::unimplemented(""))
+        Ok(Response::new(v1::ConfigWarnings::default()))
     }
 
     async fn create(&self, request: Request<v1::CreateConnectorRequest>) -> Answer<v1::Connector> {

@@ -34,6 +34,7 @@ mod pipeline_names;
 mod recording;
 mod replicate;
 mod rest_server;
+mod verdict_service;
 mod verify;
 mod warnings;
 mod worker;

@@ -225,8 +225,7 @@ fn different_default_converter_blocks_migration_unless_accepted() {
 #[test]
 fn sample_that_could_not_be_checked_is_reported_and_does_not_block_migration() {
     let valid = json!({"error_count": 0});
-    let unknown_key = json!([{"key": "towpath.sample.topics", "message": "unknown key", "kind": "UNKNOWN"}]);
-    let clusters = Clusters::validating(&valid, &json!({"error_count": 0, "warnings": unknown_key}));
+    let clusters = Clusters::validating(&valid, &valid);
     let topics = "GET /connectors/a/topics";
     clusters
         .connect
@@ -238,9 +237,6 @@ fn sample_that_could_not_be_checked_is_reported_and_does_not_block_migration() {
         let plan = clusters.migrate(&["plan"]);
         let remark = format!("a: the record format was not checked: {reason}");
         assert!(plan.code == 0 && plan.stdout.contains(&remark), "{plan:?}");
-        if reason.starts_with("upgrade") {
-            assert!(!plan.stdout.contains("unknown key"), "{plan:?}");
-        }
     }
     let asked = clusters.towpath.asked();
     assert!(

@@ -7,6 +7,7 @@ mod wait;
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use towpath_types::Protocol;
 use towpath_wire::v1;
 
 use crate::kcctl::{Kcctl, Output};
@@ -168,10 +169,12 @@ fn assert_reports(output: &Output, code: i32, parts: &[&str]) {
 
 #[test]
 fn replicate_sends_its_options_and_waits_for_a_restarting_worker() {
-    let cluster = Cluster::with(
+    let cluster = Cluster(RestServer::start());
+    cluster.0.refuse(
         CREATE,
         503,
-        &json!({"message": "No worker is connected to handle the request"}),
+        "no-worker",
+        "No worker is connected to handle the request",
     );
     for actions in [["CREATE"; 2], ["KEEP", "UPDATE"]] {
         cluster.answer(CREATE, 200, &plan(actions));
@@ -298,24 +301,37 @@ fn dry_run_prints_files_without_passwords_that_apply_accepts() {
 }
 
 #[test]
-fn older_server_is_named_as_the_reason_for_a_rejected_condition() {
-    let message = "The body is not a valid request: unknown field `conditions`, expected one of `tables`";
+fn older_server_is_named_as_the_reason_for_a_rejected_field() {
+    let message = "The body is not a valid request: unknown field `masks`, expected one of `conditions`";
     let cluster = Cluster::with(CREATE, 400, &json!({"error_code": 400, "message": message}));
-    let output = format!("{:?}", cluster.replicate("--ordered --where=t:id=1"));
-    assert!(output.contains("too old for `--where`"), "{output}");
-    assert_eq!(cluster.bodies(CREATE)[0]["conditions"], json!(["t:id=1"]));
+    let output = cluster.replicate("--ordered --mask=t.a --where=t:id=1");
+    assert_reports(&output, 1, &["too old for this kcctl", "hint: upgrade"]);
+
+    let body = &cluster.bodies(CREATE)[0];
+    assert_eq!(body["masks"], json!(["t.a"]));
+    assert_eq!(body["conditions"], json!(["t:id=1"]));
+    assert_eq!(body.get("adopt"), None, "the previous release rejects it");
 }
 
 #[test]
-fn older_server_is_named_as_the_reason_for_a_rejected_mask() {
-    let message = "The body is not a valid request: unknown field `masks`, expected one of `conditions`";
-    let cluster = Cluster::with(CREATE, 400, &json!({"error_code": 400, "message": message}));
-    let output = format!("{:?}", cluster.replicate("--ordered --mask=t.a"));
-    assert!(
-        output.contains("too old for `--exclude-columns` and `--mask`"),
-        "{output}"
-    );
-    assert_eq!(cluster.bodies(CREATE)[0]["masks"], json!(["t.a"]));
+fn new_options_are_sent_only_to_a_server_of_this_release() {
+    let previous = json!({"pipelines": []});
+    let current = json!({"pipelines": [], "protocol": Protocol::CURRENT});
+    for (option, name) in [
+        ("--adopt", "`--adopt`"),
+        ("--mask=t.a=none", "`--mask COLUMN=none`"),
+        ("--cast=t.a=replace", "`--cast SELECTOR=replace`"),
+    ] {
+        let options = format!("--ordered {option}");
+
+        let cluster = Cluster::with("GET /pipelines", 200, &previous);
+        assert_reports(&cluster.replicate(&options), 1, &[name, "hint: upgrade"]);
+        assert!(cluster.0.changes().is_empty());
+
+        let cluster = Cluster::with("GET /pipelines", 200, &current);
+        cluster.answer(CREATE, 200, &plan(["CREATE"; 2]));
+        assert_reports(&cluster.replicate(&options), 0, &[]);
+    }
 }
 
 #[test]

@@ -168,8 +168,8 @@ fn verify_exits_with_2_unless_the_copy_is_equal_or_different() {
 #[test]
 fn verify_does_not_wait_for_another_verification_to_end() {
     let server = RestServer::start();
-    let message = json!({"message": "Connector a cannot be verified: verification 2 is in progress"});
-    server.answer(START, 409, &message.to_string());
+    let message = "Connector a cannot be verified: verification 2 is in progress";
+    server.refuse(START, 409, "verification-rejected", message);
     assert_eq!(Kcctl::for_server(&server).run(&["verify", "a"]).code, 2);
     assert_eq!(server.changes(), [START]);
 }

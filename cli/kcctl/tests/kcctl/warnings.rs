@@ -71,7 +71,8 @@ fn dry_run_prints_connector_warnings_but_not_worker_warnings() {
 /// A validation result whose only error is a conflict with another connector.
 pub(crate) fn conflict() -> String {
     let error = "`slot` is in use: connector \"other\" uses the same slot";
-    json!({"error_count": 1, "configs": [{"value": {"name": "slot", "errors": [error]}}]}).to_string()
+    let configs = json!([{"value": {"name": "slot", "errors": [error]}}]);
+    json!({"error_count": 1, "configs": configs, "error_codes": {error: "resource-in-use"}}).to_string()
 }
 
 #[test]

@@ -1,5 +1,4 @@
-//! A backfill request, and the signal that carries it to a CDC connector in its offset. The server stores the signal.
-//! kcctl does so itself only for an older server.
+//! A backfill request, and the signal that carries it to a CDC connector in its offset.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

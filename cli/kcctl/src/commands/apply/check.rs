@@ -165,10 +165,8 @@ impl Findings {
     }
 
     fn replace_quota_errors(&mut self, error: Option<&(&str, String)>) {
-        for (key, messages) in &mut self.by_key {
-            let key = key.as_deref().unwrap_or_default();
-            let is_over_quota =
-                |message: &mut String| self.codes.get(key, message) == Some(ErrorCode::OverQuota);
+        for (_, messages) in &mut self.by_key {
+            let is_over_quota = |message: &mut String| self.codes.get(message) == Some(ErrorCode::OverQuota);
             for _ in messages.extract_if(.., is_over_quota) {
                 self.count = self.count.saturating_sub(1);
             }

@@ -46,7 +46,7 @@ impl Forecast {
 
         let tenants = match session.cluster.tenants().await {
             Err(error) if error.is_transient() => return Err(error),
-            // Kafka Connect and older Towpath versions have no tenants.
+            // Kafka Connect has no tenants.
             listed => listed.unwrap_or_default(),
         };
 

@@ -12,7 +12,7 @@ use crate::commands::health::setting_notices;
 use crate::session::Session;
 use crate::untrusted_text::sanitize_line;
 
-/// How long to wait for complete verdicts. They stay partial while an older worker runs the connector.
+/// How long to wait for complete verdicts. They stay partial while a worker of the connector is disconnected.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Warns about the connectors that are not healthy now, without waiting for changed ones to restart.

@@ -38,8 +38,6 @@ pub(super) async fn request(
 
 /// Removes the findings from a validation's warnings.
 pub(super) fn take_findings(warnings: &mut Vec<ConfigWarning>) -> Vec<ConfigWarning> {
-    // Remove the warning with which an older worker reports the request as an unknown key.
-    warnings.retain(|warning| warning.key != TOPICS);
     warnings
         .extract_if(.., |warning| warning.key.starts_with(PREFIX))
         .collect()

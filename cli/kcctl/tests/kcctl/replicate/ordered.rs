@@ -208,18 +208,16 @@ fn requests_after_source_error(code: &str, message: &str, url: &str) -> Vec<serd
 
 #[test]
 fn local_password_is_sent_only_for_a_login_that_needs_one() {
-    const OLDER: &str = "the server asks for a password; set the password in `source_url`";
+    const TEXT: &str = "the server asks for a password; set the password in `source_url`";
     let url = "postgresql://app@db/shop";
-    for (code, message) in [("needs-password", "reworded"), ("check", OLDER)] {
-        let bodies = requests_after_source_error(code, message, url);
-        assert_eq!(bodies[0]["source_url"], url);
-        assert_eq!(bodies[1]["source_url"], format!("{url}?password=hunter"));
-        assert_eq!(bodies[1]["target_urls"], json!([url]));
-    }
+    let bodies = requests_after_source_error("needs-password", "reworded", url);
+    assert_eq!(bodies[0]["source_url"], url);
+    assert_eq!(bodies[1]["source_url"], format!("{url}?password=hunter"));
+    assert_eq!(bodies[1]["target_urls"], json!([url]));
 
     for (code, message) in [
         ("check", "cannot read public.password_resets"),
-        ("no-table", OLDER),
+        ("no-table", TEXT),
     ] {
         assert_eq!(
             requests_after_source_error(code, message, url).len(),

@@ -8,7 +8,7 @@ use http::StatusCode;
 use towpath_pipelines::members::Members;
 use towpath_rest::shell_word;
 use towpath_state::ClusterState;
-use towpath_types::TargetState;
+use towpath_types::{Protocol, TargetState};
 use towpath_wire::v1;
 
 pub(super) use self::urls::default_schema;
@@ -36,6 +36,7 @@ impl App {
                 pipelines,
                 supports_shaping: true,
                 supports_column_rules: true,
+                protocol: Protocol::CURRENT.get(),
             }
         })
         .await
