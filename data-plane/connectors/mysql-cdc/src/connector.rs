@@ -11,17 +11,18 @@ use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
 };
 
-use crate::auto_backfill::cascades::Cascades;
-use crate::auto_backfill::{Prepared, Published};
-use crate::claims;
-use crate::keys::Class;
-use crate::losses::Losses;
-use crate::on_demand::check_backfills;
+use crate::catalog::restores::Restores;
+use crate::debezium::offset::cascades::Cascades;
+use crate::debezium::offset::losses::Losses;
+use crate::debezium::offset::prepared::Prepared;
+use crate::debezium::offset::published::Published;
+use crate::debezium::on_demand::check_backfills;
+use crate::debezium::row_reader;
+use crate::debezium::task::BinlogTask;
+use crate::keys::{Class, claims};
 use crate::ordered::{self, OrderedTask};
-use crate::restores::Restores;
 use crate::settings::Settings;
-use crate::task::BinlogTask;
-use crate::{row_reader, validation};
+use crate::validation;
 
 pub(crate) struct BinlogConnector {
     class: Class,

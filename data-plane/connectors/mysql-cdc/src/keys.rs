@@ -1,5 +1,8 @@
 //! The configuration keys of the two connector classes.
 
+pub(crate) mod claims;
+pub(crate) mod ordered;
+
 use towpath_cdc::debezium1;
 use towpath_cdc::keys::{Defaults, NEEDS_JAVA, login};
 use towpath_connect::config_def::Validator;
@@ -47,12 +50,12 @@ impl ConnectorClass for Class {
         let definition = towpath_mysql_history::define_keys(definition)
             .define_all(replication())
             .define_all(content())
-            .define_all(crate::ordered::keys())
-            .warn_with(crate::ordered::key_warnings)
+            .define_all(ordered::keys())
+            .warn_with(ordered::key_warnings)
             .pass_through("database.")
             .pass_through("driver.")
-            .claim_with(crate::claims::claims)
-            .probe_claims_with(|config| Box::pin(crate::claims::probe(config)))
+            .claim_with(claims::claims)
+            .probe_claims_with(|config| Box::pin(claims::probe(config)))
             .warn_with(crate::validation::property_warnings)
             .warn_with(|config| debezium1::ignored_filters(config, "database"));
 

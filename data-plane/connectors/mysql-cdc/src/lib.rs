@@ -3,26 +3,15 @@
 //! The task reads a snapshot and then the binlog, as a replica does. The binlog has no column names, so the task keeps the
 //! tables' definitions at its position, and stores their changes in Debezium's schema history.
 
-mod auto_backfill;
-mod captured;
-mod claims;
+mod catalog;
 mod connector;
-mod database;
+mod debezium;
 mod hash;
 mod keys;
-mod losses;
-mod on_demand;
 mod ordered;
-mod position;
-mod records;
-mod reselect;
-mod restores;
-mod row_reader;
+mod server;
 mod settings;
-mod snapshot;
-mod stale;
-mod stream;
-mod task;
+mod stored;
 mod validation;
 
 use towpath_connect::{Plugin, PluginFactory};

@@ -12,12 +12,11 @@ mod offset;
 mod scan;
 pub(crate) mod schema;
 mod session;
-mod settings;
 mod snapshot;
 mod task;
+pub(crate) mod validation;
 pub(crate) mod verify;
 
 pub(crate) use self::connect::identity;
 pub(crate) use self::offset::check_offset;
-pub(crate) use self::settings::{OrderedSettings, key_warnings, keys, read_settings};
 pub(crate) use self::task::OrderedTask;

@@ -13,10 +13,10 @@ use towpath_copy::conditions::Conditions;
 use towpath_mysql_history::HistorySettings;
 use towpath_mysql_types::TypeOptions;
 
+use crate::debezium::snapshot::lock::Locking;
 use crate::hash::stable_hash;
 use crate::keys::Class;
-use crate::ordered::{self, OrderedSettings};
-use crate::snapshot::lock::Locking;
+use crate::keys::ordered::{OrderedSettings, read_settings};
 
 const BUILTIN_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "information_schema"];
 const TABLE_FILTERS: [&str; 5] = [
@@ -93,7 +93,7 @@ impl Settings {
         if values.given.is_ordered_copy() {
             return Ok(Self {
                 conditions,
-                ..ordered::read_settings(values)?
+                ..read_settings(values)?
             });
         }
 

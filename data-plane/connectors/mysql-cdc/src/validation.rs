@@ -3,17 +3,6 @@
 //! A finding is an error only if the task is certain to fail. Everything else is a warning, so that a configuration
 //! that works in Debezium, or belongs to a running connector, stays acceptable.
 
-mod columns;
-mod conditions;
-mod copies;
-mod history;
-mod hosting;
-mod ordered;
-mod privileges;
-mod replica;
-mod server;
-mod tables;
-
 use async_trait::async_trait;
 use tokio::sync::watch;
 use towpath_cdc::TableId;
@@ -24,30 +13,29 @@ use towpath_connector_kit::Values;
 use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Connection, Error, Flavor, LogPosition, TextRow};
 
-use self::ordered::Script;
-use self::privileges::Account;
-pub(crate) use self::privileges::{is_denied, quote_account};
-pub(crate) use self::replica::replica_finding;
-use self::server::Server;
-pub(crate) use self::tables::table_id;
-use crate::claims::IDENTITY;
+use crate::catalog::restores::Listing;
+use crate::catalog::tables::is_known_empty;
+use crate::debezium::validation::history;
 use crate::keys::Class;
-use crate::restores::Listing;
+use crate::keys::claims::IDENTITY;
+use crate::ordered::validation::Script;
+use crate::server::validation::privileges::{Account, is_denied};
+use crate::server::validation::replica::replica_finding;
+use crate::server::validation::variables::Server;
 use crate::settings::Settings;
-use crate::snapshot::tables::is_known_empty;
 
-const HOSTNAME: &str = "database.hostname";
-const USER: &str = "database.user";
+pub(crate) const HOSTNAME: &str = "database.hostname";
+pub(crate) const USER: &str = "database.user";
 /// The most tables whose definitions a task checks. MariaDB opens each table to describe it.
 const MAX_TABLES_AT_START: u64 = 1000;
 
 /// A connection, and what the checks need to know and report.
-struct Checker<'a> {
-    connection: &'a mut Connection,
-    settings: &'a Settings,
-    config: &'a ConfigMap,
-    findings: &'a mut Findings,
-    script: Script,
+pub(crate) struct Checker<'a> {
+    pub(crate) connection: &'a mut Connection,
+    pub(crate) settings: &'a Settings,
+    pub(crate) config: &'a ConfigMap,
+    pub(crate) findings: &'a mut Findings,
+    pub(crate) script: Script,
 }
 
 /// The checks that a running task repeats.
@@ -111,7 +99,7 @@ impl Checks for RunningChecks<'_> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+pub(crate) enum Purpose {
     Validation,
     /// A task logs the findings when it starts.
     Start,
@@ -254,7 +242,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    fn ddl_options(&self) -> Options {
+    pub(crate) fn ddl_options(&self) -> Options {
         Options {
             ignores_case: false,
             is_mariadb: self.settings.class == Class::MariaDb,
@@ -289,7 +277,7 @@ impl Checker<'_> {
     }
 
     /// Runs the first of two spellings of a statement that the server knows. Returns no rows if the user may not run it.
-    async fn show(&mut self, spellings: [&str; 2]) -> Result<Vec<TextRow>, Error> {
+    pub(crate) async fn show(&mut self, spellings: [&str; 2]) -> Result<Vec<TextRow>, Error> {
         const SYNTAX_ERROR: u16 = 1064;
         for sql in spellings {
             match self.connection.query(sql).await {
@@ -302,6 +290,6 @@ impl Checker<'_> {
     }
 }
 
-fn text(row: &TextRow, index: usize) -> &str {
+pub(crate) fn text(row: &TextRow, index: usize) -> &str {
     row.text(index).unwrap_or_default()
 }

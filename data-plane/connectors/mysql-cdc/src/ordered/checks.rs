@@ -9,7 +9,7 @@ use towpath_mysql_wire::{Connection, LogPosition};
 
 use super::connect::Server;
 use super::schema::{CatalogSnapshot, Schema};
-use crate::database::Database;
+use crate::server::database::Database;
 
 /// The shortest pause before a survey, which lets one cover several statements of a migration.
 const SURVEY_PAUSE: Duration = Duration::from_millis(100);

@@ -8,15 +8,15 @@ use towpath_mysql_wire::{BinlogReader, Connection, DumpRequest, Error, Flavor, G
 use tracing::warn;
 
 use super::offset::Offset;
-use crate::database::Database;
+use crate::catalog::restores::{Restores, ServerTime};
+use crate::debezium::stream::FATAL_ERROR_READING_BINLOG;
 use crate::hash::stable_hash;
 use crate::keys::Class;
-use crate::position::Position;
-use crate::restores::{Restores, ServerTime};
+use crate::server::barrier::compare;
+use crate::server::database::Database;
+use crate::server::position::Position;
+use crate::server::start::{self, Gap};
 use crate::settings::Settings;
-use crate::snapshot::barrier::compare;
-use crate::stream::FATAL_ERROR_READING_BINLOG;
-use crate::stream::start::{self, Gap};
 
 /// A stream that starts by GTID on an idle server learns its file position only from a heartbeat.
 const HEARTBEAT: Duration = Duration::from_millis(250);

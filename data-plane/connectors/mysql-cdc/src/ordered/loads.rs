@@ -23,7 +23,7 @@ use super::connect::Server;
 use super::scan::spill_problem;
 use super::schema::{Definition, Schema};
 use super::snapshot::precedes;
-use crate::database::Database;
+use crate::server::database::Database;
 
 /// Once a snapshot's tables reach this estimated size, no further family joins the snapshot.
 const MAX_GROUP_BYTES: u64 = 16 << 20;

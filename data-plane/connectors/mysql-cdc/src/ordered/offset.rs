@@ -12,13 +12,13 @@ use towpath_copy::connector::offset::{
 use towpath_mysql_wire::{Connection, Flavor, Gtid, GtidSet, LogPosition};
 
 use super::schema::Schema;
+use crate::catalog::restores::Restores;
+use crate::catalog::stale::StaleTables;
+use crate::debezium::offset::losses::Loss;
 use crate::hash::stable_hash;
 use crate::keys::Class;
-use crate::losses::Loss;
-use crate::position::Position;
-use crate::restores::Restores;
+use crate::server::position::Position;
 use crate::settings::Settings;
-use crate::stale::StaleTables;
 
 #[derive(Default)]
 pub(super) struct Offset {

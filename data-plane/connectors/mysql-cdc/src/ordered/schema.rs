@@ -38,8 +38,8 @@ use self::server::{Request, Scope};
 use self::state::{Flaw, State};
 pub(crate) use self::surveys::CatalogSnapshot;
 use self::tables::Tables;
-use crate::reselect::Reselected;
-use crate::row_reader::hidden::{candidates, included};
+use crate::catalog::hidden::{candidates, included};
+use crate::server::reselect::Reselected;
 use crate::settings::Settings;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

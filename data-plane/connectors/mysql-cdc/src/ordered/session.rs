@@ -32,10 +32,10 @@ use super::group::{Group, HeldRows};
 use super::loads::Loads;
 use super::offset::Offset;
 use super::schema::Schema;
-use crate::database::Database;
-use crate::reselect::Reselector;
-use crate::snapshot::barrier::compare;
-use crate::stream::silence_error;
+use crate::debezium::stream::silence_error;
+use crate::server::barrier::compare;
+use crate::server::database::Database;
+use crate::server::reselect::Reselector;
 
 pub(super) struct Session {
     server: Server,

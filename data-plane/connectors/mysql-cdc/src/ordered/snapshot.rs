@@ -15,11 +15,11 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{Connection, Error, Flavor, LogPosition, TextRow, quote_literal};
 
 use super::connect::Server;
-use crate::database::Database;
-use crate::snapshot::barrier::{Barrier, visible_position};
-use crate::snapshot::lock::{FROZEN_TIMEOUT, Locking, limit_silence};
-use crate::snapshot::tables::quoted;
-use crate::snapshot::view::REPEATABLE_READ;
+use crate::catalog::tables::quoted;
+use crate::debezium::snapshot::lock::{FROZEN_TIMEOUT, Locking, limit_silence};
+use crate::debezium::snapshot::view::REPEATABLE_READ;
+use crate::server::barrier::{Barrier, visible_position};
+use crate::server::database::Database;
 
 const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
 /// How long attempts without a lock are repeated.

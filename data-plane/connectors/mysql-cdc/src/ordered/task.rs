@@ -21,9 +21,9 @@ use towpath_copy::connector::{CommitRequests, HOLD_INTERVAL, MAX_POLL, hold_find
 use super::connect::Server;
 use super::offset::Offset;
 use super::session::Session;
+use crate::catalog::backlog::Backlog;
 use crate::keys::Class;
 use crate::settings::Settings;
-use crate::task::backlog::Backlog;
 use crate::validation;
 
 pub(crate) struct OrderedTask {

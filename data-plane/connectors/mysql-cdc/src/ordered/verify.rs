@@ -21,12 +21,12 @@ use super::connect::Server;
 use super::scan::Scan;
 use super::schema::{Definition, Schema};
 use super::snapshot::{LOCK_FREE_TIME, precedes};
-use crate::database::Database;
+use crate::catalog::tables::{CREATION_TIME, list_tables, lock_definition};
+use crate::debezium::snapshot::view::RELEASE_TABLES;
 use crate::keys::Class;
+use crate::server::database::Database;
+use crate::server::guard::Guard;
 use crate::settings::Settings;
-use crate::snapshot::guard::Guard;
-use crate::snapshot::tables::{CREATION_TIME, list_tables, lock_definition};
-use crate::snapshot::view::RELEASE_TABLES;
 
 /// How long a verification waits for a logged transaction to become visible. Unlike a load, a verification is not
 /// retried.

@@ -22,8 +22,8 @@ use super::foldings::Foldings;
 use super::server::Scope;
 use super::state::Entry;
 use super::tables::Tables;
-use crate::reselect::compute::{Computation, Variable};
-use crate::reselect::{Current, KeyColumn, Lookup, Reselected};
+use crate::server::reselect::compute::{Computation, Variable};
+use crate::server::reselect::{Current, KeyColumn, Lookup, Reselected};
 
 /// The most table maps that are remembered. The server assigns a new ID whenever it reopens a table.
 const MAX_MAPS: usize = 1 << 15;

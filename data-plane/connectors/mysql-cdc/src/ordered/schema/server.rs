@@ -12,10 +12,10 @@ use towpath_mysql_wire::{Connection, Error, Flavor, TextRow, quote_identifier};
 use super::state::Flaw;
 use super::statements::shadowed;
 use super::surveys::{CatalogSnapshot, Shown};
-use crate::auto_backfill::cascades::logs_cascades;
+use crate::catalog::tables::{is_table_missing, quoted};
+use crate::debezium::offset::cascades::logs_cascades;
+use crate::server::validation::privileges::{is_denied, quote_account};
 use crate::settings::Settings;
-use crate::snapshot::tables::{is_table_missing, quoted};
-use crate::validation::{is_denied, quote_account};
 
 /// A lock wait timeout, a deadlock, and concurrent DDL.
 const LOCKED: [u16; 3] = [1205, 1213, 1684];

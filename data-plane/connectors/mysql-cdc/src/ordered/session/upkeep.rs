@@ -13,11 +13,11 @@ use towpath_copy::connector::{ScheduledRun, hold_finding, withheld_findings};
 use towpath_copy::messages::Catalog;
 
 use super::{Session, has_read};
-use crate::losses::{STATEMENT_ADVICE, STATEMENT_REASON};
+use crate::catalog::stale::StaleTables;
+use crate::debezium::offset::losses::{STATEMENT_ADVICE, STATEMENT_REASON};
 use crate::ordered::checks::{Check, server_time};
 use crate::ordered::schema::Reload;
-use crate::stale::StaleTables;
-use crate::stream::start::unread;
+use crate::server::start::unread;
 
 /// How many microseconds the copy of a dropped table waits for a new table with its name.
 const DROP_DELAY: u64 = 5_000_000;

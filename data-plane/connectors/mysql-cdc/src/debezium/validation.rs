@@ -1,0 +1,5 @@
+//! The checks that only Debezium's format needs.
+
+mod columns;
+mod copies;
+pub(crate) mod history;
