@@ -26,6 +26,7 @@ use towpath_types::Protocol;
 use crate::Timing;
 use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
+use crate::previous_release::Capabilities;
 use crate::promise::Promise;
 use crate::types::{LogId, Member, Raft, Vote};
 
@@ -44,8 +45,7 @@ type Metrics = RaftMetrics<u64, Member>;
 pub(crate) struct PreVote {
     pub(crate) candidate: u64,
     pub(crate) last_log_id: Option<LogId>,
-    /// If set, the message is a request to renew this leader's lease. Older versions ignore the field, and refuse the
-    /// pre-vote because it names no log.
+    /// If set, the message is a request to renew this leader's lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<Vote>,
 }
@@ -53,27 +53,8 @@ pub(crate) struct PreVote {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PreVoteAnswer {
     pub(crate) granted: bool,
-    /// The node can read multi-part commands. Older versions omit this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) reads_parts: bool,
-    /// The node creates events from command origins. Older versions omit this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_events: bool,
-    /// The node keeps configuration history. Older versions omit this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_history: bool,
-    /// The node records the notices and run steps of command origins. Older versions omit this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_runs: bool,
-    /// The node records the user's state apart from the target state. Older versions omit this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_user_state: bool,
-    /// The node records the verification steps of command origins. Older versions omit this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_verifications: bool,
-    /// The node records known loss, backfill requests and behavior versions. Older versions omit this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_losses: bool,
+    #[serde(flatten)]
+    capabilities: Capabilities,
     /// The node asks its users for a login.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) requires_logins: bool,
@@ -176,13 +157,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
         && timer.promise(asked.candidate);
     PreVoteAnswer {
         granted,
-        reads_parts: true,
-        keeps_events: true,
-        keeps_history: true,
-        keeps_runs: true,
-        keeps_user_state: true,
-        keeps_verifications: true,
-        keeps_losses: true,
+        capabilities: Capabilities {},
         requires_logins: false,
         promised_ms: None,
         protocol: Protocol::CURRENT,

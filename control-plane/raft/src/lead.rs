@@ -17,8 +17,8 @@
 //! - **A new leader** may not have applied all that its predecessors acknowledged. It uses the lease for reads only once
 //!   it has applied an entry of its own term. It applies its own entries before it acknowledges them.
 //!
-//! Followers answer no reads; they forward them. Older versions make no promises. Without a majority of promises, each
-//! read asks a majority through openraft.
+//! Followers answer no reads; they forward them. Without a majority of promises, each read asks a majority through
+//! openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

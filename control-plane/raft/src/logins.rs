@@ -1,5 +1,5 @@
 //! Tracks which members ask their users for a login, so that a node without an access file is no way around the
-//! others'. The polling task in `origins.rs` supplies the results.
+//! others'. The polling task in `polling.rs` supplies the results.
 
 use std::collections::BTreeSet;
 

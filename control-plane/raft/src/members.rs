@@ -8,9 +8,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
-use towpath_types::NodeId;
+use towpath_types::{NodeId, Protocol};
 
-use crate::election::PreVoteAnswer;
 use crate::error_mapper::ErrorMapper;
 use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
@@ -45,6 +44,7 @@ pub(crate) async fn add(
     errors: &ErrorMapper,
     node: NodeId,
     member: Member,
+    required: Protocol,
 ) -> Result<(), StoreError> {
     if let Some(known) = list(raft).into_iter().find(|known| known.node == node) {
         if known.member != member {
@@ -67,6 +67,8 @@ pub(crate) async fn add(
         return Err(errors.stopped(&error));
     }
 
+    check_protocol(&Peer::new(node.get(), &member, peer_disks.clone()), required).await?;
+
     let caught_up = tokio::time::timeout(
         CATCH_UP_TIMEOUT,
         add_learner(raft, errors, node.get(), member.clone()),
@@ -85,6 +87,22 @@ pub(crate) async fn add(
     }
 
     change(raft, errors, ChangeMembers::AddVoterIds([node.get()].into())).await
+}
+
+/// Refuses a node that reports a protocol below the cluster's. An old node that does not respond in time becomes a
+/// learner, but never a voter, because it cannot read the log or the snapshot.
+async fn check_protocol(peer: &Peer, required: Protocol) -> Result<(), StoreError> {
+    match peer.poll(PROBE_TIMEOUT).await {
+        Some(answer) if answer.protocol < required => Err(StoreError::Membership {
+            reason: format!(
+                "node {} has protocol {}, but the cluster requires protocol {required}: upgrade the node to the \
+                 release of the other nodes, then retry",
+                peer.target(),
+                answer.protocol
+            ),
+        }),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Adds a learner and waits until it has the log entry that added it. openraft's own wait allows a lag, so with a short
@@ -173,44 +191,6 @@ pub(crate) async fn remove(
     } else {
         change(raft, errors, ChangeMembers::RemoveNodes(id)).await
     }
-}
-
-/// Whether all members can read multi-part commands. During a rolling upgrade, some may not.
-pub(crate) async fn all_read_parts(raft: &Raft, peer_disks: &Arc<PeerDisks>, timeout: Duration) -> bool {
-    let answers = ask_all(raft, peer_disks, timeout).await;
-    let all_read_parts = all_can(&answers, |answer| answer.reads_parts);
-    if !all_read_parts {
-        tracing::warn!("writing a large change as one log entry, because a node runs an older version");
-    }
-    all_read_parts
-}
-
-/// Whether all members support a feature. An unreachable member is assumed to support it: during an upgrade, the node
-/// that is down comes back with the new version.
-pub(crate) fn all_can(
-    answers: &[(u64, Option<PreVoteAnswer>)],
-    ability: impl Fn(&PreVoteAnswer) -> bool,
-) -> bool {
-    let mut known = answers.iter().filter_map(|(_, answer)| answer.as_ref());
-    known.all(ability)
-}
-
-/// Asks every other member for its capabilities. The result is `None` for a member that does not respond.
-pub(crate) async fn ask_all(
-    raft: &Raft,
-    peer_disks: &Arc<PeerDisks>,
-    timeout: Duration,
-) -> Vec<(u64, Option<PreVoteAnswer>)> {
-    let members = list(raft);
-    let others = members
-        .iter()
-        .filter(|known| known.node.get() != peer_disks.node());
-    let asked = others.map(async |known| {
-        let node = known.node.get();
-        let peer = Peer::new(node, &known.member, peer_disks.clone());
-        (node, peer.capabilities(timeout).await)
-    });
-    join_all(asked).await
 }
 
 /// Checks that a majority of the remaining voters is reachable. A group without a majority could not even add a node to

@@ -35,8 +35,8 @@ use crate::service::PeerService;
 use crate::summary::{publish, summary};
 use crate::types::{Member, Raft};
 use crate::{
-    ClusterStore, GroupMember, RaftConfig, StoreError, StoreMetrics, Timing, handover, members, origins,
-    purging, trimming,
+    ClusterStore, GroupMember, RaftConfig, Reads as _, StoreError, StoreMetrics, Timing, handover, members,
+    polling, purging, trimming,
 };
 
 /// How often a node that starts alone checks whether others have joined.
@@ -63,7 +63,6 @@ pub struct RaftStore {
     lead: Arc<LeaderLease>,
     promise: Arc<Promise>,
     errors: ErrorMapper,
-    unsupported: Arc<origins::Unsupported>,
     reachability: Arc<Reachability>,
     logins: Arc<GroupLogins>,
     stop: CancellationToken,
@@ -121,15 +120,14 @@ impl RaftStore {
         store.tasks().spawn(trimming);
         store.tasks().spawn(purging::run(disk, store.stop.clone()));
         store.logins.expect_answers();
-        let asking = origins::run(
+        let polling = polling::run(
             store.raft.clone(),
             store.peer_disks.clone(),
-            store.unsupported.clone(),
             store.reachability.clone(),
             store.logins.clone(),
             store.stop.clone(),
         );
-        store.tasks().spawn(asking);
+        store.tasks().spawn(polling);
         Ok(store)
     }
 
@@ -191,7 +189,6 @@ impl RaftStore {
             lead,
             promise,
             errors,
-            unsupported: Arc::default(),
             reachability: Arc::new(Reachability::new(node.get())),
             logins: config.logins.clone(),
             stop,
@@ -356,7 +353,7 @@ impl RaftStore {
 
     async fn write(&self, command: Command, origin: Option<Box<Origin>>) -> Result<Outcome, StoreError> {
         let bytes = proposals::command_bytes(&command);
-        let mut work = proposals::split_if_large(&self.raft, &self.peer_disks, command, bytes).await?;
+        let mut work = proposals::split_if_large(command, bytes)?;
         work.add_bytes(origin.as_ref().map_or(0, proposals::json_bytes));
         let mut errors = self.errors.clone();
         errors.timeout += work.extra_timeout();
@@ -412,7 +409,7 @@ impl ClusterStore for RaftStore {
     }
 
     async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, StoreError> {
-        self.write(command, self.unsupported.strip(origin)).await
+        self.write(command, Some(Box::new(origin))).await
     }
 
     async fn ensure_linearizable(&self) -> Result<(), StoreError> {
@@ -457,18 +454,6 @@ impl ClusterStore for RaftStore {
         self.metrics.borrow().is_leader() || self.election_timer.is_reached_by_leader()
     }
 
-    fn keeps_runs(&self) -> bool {
-        self.unsupported.keeps_runs()
-    }
-
-    fn keeps_losses(&self) -> bool {
-        self.unsupported.keeps_losses()
-    }
-
-    fn keeps_verifications(&self) -> bool {
-        self.unsupported.keeps_verifications()
-    }
-
     fn members(&self) -> Vec<GroupMember> {
         let mut members = members::list(&self.raft);
         for member in &mut members {
@@ -479,7 +464,8 @@ impl ClusterStore for RaftStore {
     }
 
     async fn add_member(&self, node: NodeId, member: Member) -> Result<(), StoreError> {
-        members::add(&self.raft, &self.peer_disks, &self.errors, node, member).await
+        let required = self.read_local(ClusterState::protocol);
+        members::add(&self.raft, &self.peer_disks, &self.errors, node, member, required).await
     }
 
     async fn remove_member(&self, node: NodeId) -> Result<(), StoreError> {

@@ -3,7 +3,7 @@
 //!
 //! Every disk has an ID. A group's ID is the ID of the disk that formed it. Each peer message carries both. A node
 //! remembers the first disk ID that it sees for a node ID. A leader does so before it counts an acknowledgement from
-//! that disk, and includes the IDs that it knows in every message. Older versions send no IDs and are not checked.
+//! that disk, and includes the IDs that it knows in every message.
 
 #[cfg(test)]
 mod tests;
@@ -171,9 +171,6 @@ impl PeerDisks {
 
     /// Records the disk ID of a node that has responded. Fails if the node is known with a different disk.
     pub(crate) async fn recognize(self: &Arc<Self>, node: u64, disk: &str) -> Result<(), IdentityError> {
-        if disk.is_empty() {
-            return Ok(());
-        }
         if !self.lock().known.disks.contains_key(&node) {
             let first = disk.to_owned();
             self.change(move |known| {

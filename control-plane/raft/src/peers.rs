@@ -21,15 +21,14 @@ use towpath_wire::v1::{PeerAnswer, PeerRequest};
 use crate::election::{PreVote, PreVoteAnswer};
 use crate::handover::HandOver;
 use crate::peer_disks::{KnownDisks, PeerDisks};
-use crate::proposals::UNDIVIDED_BYTES;
 use crate::types::{Member, TypeConfig, Vote};
 
 /// The version of the JSON format in peer messages.
 pub(crate) const FORMAT_VERSION: u32 = 1;
 
-/// Maximum message size. Much larger than a batch of entries, because older versions write commands of up to 8 MiB as
-/// one entry.
-pub(crate) const MESSAGE_BYTES: usize = 2 * UNDIVIDED_BYTES;
+/// Maximum message size. Much larger than a batch of entries, because the log of an early release can hold entries of up
+/// to 8 MiB.
+pub(crate) const MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 
 /// A client for one peer.
 #[derive(Debug)]
@@ -110,29 +109,14 @@ impl Peer {
         self.target
     }
 
-    /// Requests a pre-vote. An older node without pre-vote support counts as granting it.
     pub(crate) async fn pre_vote(
         &self,
         message: &PreVote,
         timeout: Duration,
     ) -> Result<PreVoteAnswer, PeerError<Infallible>> {
         let request = self.request(message, timeout);
-        match self.client()?.canvass(request).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(PreVoteAnswer {
-                granted: true,
-                reads_parts: false,
-                keeps_events: false,
-                keeps_history: false,
-                keeps_runs: false,
-                keeps_user_state: false,
-                keeps_verifications: false,
-                keeps_losses: false,
-                requires_logins: false,
-                promised_ms: None,
-                protocol: towpath_types::Protocol::default(),
-            }),
-            answer => self.answer(answer).await,
-        }
+        let answer = self.client()?.canvass(request).await;
+        self.answer(answer).await
     }
 
     /// Asks the peer to renew the lease of the leader with this vote. Returns how long the peer promises to vote for
@@ -165,8 +149,8 @@ impl Peer {
         self.probe(timeout).await.is_ok()
     }
 
-    /// Returns the capabilities of the peer's version, or `None` if it does not respond.
-    pub(crate) async fn capabilities(&self, timeout: Duration) -> Option<PreVoteAnswer> {
+    /// Returns what the peer reports about itself, or `None` if it does not respond.
+    pub(crate) async fn poll(&self, timeout: Duration) -> Option<PreVoteAnswer> {
         self.pre_vote(&self.probe_message(), timeout).await.ok()
     }
 
@@ -182,11 +166,8 @@ impl Peer {
     async fn probe(&self, timeout: Duration) -> Result<(), Status> {
         let client = self.client::<Infallible>();
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
-        match client.canvass(self.request(&self.probe_message(), timeout)).await {
-            // An older node without pre-vote support.
-            Err(status) if status.code() == Code::Unimplemented => Ok(()),
-            answer => answer.map(drop),
-        }
+        let request = self.request(&self.probe_message(), timeout);
+        client.canvass(request).await.map(drop)
     }
 
     fn request(&self, body: &impl Serialize, timeout: Duration) -> Request<PeerRequest> {

@@ -5,7 +5,6 @@
 //! parts, one per entry, and each part is batched with the small commands that have arrived in the meantime.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -14,10 +13,9 @@ use tokio_util::sync::CancellationToken;
 use towpath_state::{Command, CommandPart, Origin, Outcome};
 use uuid::Uuid;
 
+use crate::StoreError;
 use crate::error_mapper::ErrorMapper;
-use crate::peer_disks::PeerDisks;
 use crate::types::{Batch, Item, ItemOutcome, ItemWork, Raft};
-use crate::{StoreError, members};
 
 /// Maximum number of queued proposals. Further ones are rejected immediately, which callers handle better than a long
 /// wait.
@@ -34,9 +32,6 @@ const PART_BYTES: usize = 256 * 1024;
 
 /// The maximum size of a command, encoded as JSON.
 pub const MAX_COMMAND_BYTES: usize = 32 * 1024 * 1024;
-
-/// The maximum size of a command while any member runs a version that cannot read parts.
-pub(crate) const UNDIVIDED_BYTES: usize = 8 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Reply {
@@ -69,9 +64,6 @@ pub(crate) enum Work {
 /// Added to the proposal timeout for each part of a large command.
 const TIMEOUT_PER_PART: Duration = Duration::from_millis(250);
 
-/// Timeout for asking a peer whether it can read parts.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-
 impl Work {
     /// Adds the size of data stored with the command, such as its origin. The parts of a large command already leave
     /// room for it.
@@ -89,25 +81,14 @@ impl Work {
     }
 }
 
-/// Splits the command into parts if it is large and all members can read parts.
-pub(crate) async fn split_if_large(
-    raft: &Raft,
-    peer_disks: &Arc<PeerDisks>,
-    command: Command,
-    bytes: usize,
-) -> Result<Work, StoreError> {
-    let too_large = |limit| Err(StoreError::TooLarge { bytes, limit });
-    if bytes > MAX_COMMAND_BYTES {
-        return too_large(MAX_COMMAND_BYTES);
+pub(crate) fn split_if_large(command: Command, bytes: usize) -> Result<Work, StoreError> {
+    let limit = MAX_COMMAND_BYTES;
+    if bytes > limit {
+        return Err(StoreError::TooLarge { bytes, limit });
     }
     if bytes > PART_BYTES {
-        if members::all_read_parts(raft, peer_disks, PROBE_TIMEOUT).await {
-            let id = Uuid::new_v4().to_string();
-            return Ok(Work::Parts(CommandPart::cut(&command, &id, PART_BYTES)));
-        }
-        if bytes > UNDIVIDED_BYTES {
-            return too_large(UNDIVIDED_BYTES);
-        }
+        let id = Uuid::new_v4().to_string();
+        return Ok(Work::Parts(CommandPart::cut(&command, &id, PART_BYTES)));
     }
     let command = Box::new(command);
     Ok(Work::Whole { command, bytes })

@@ -1,5 +1,5 @@
 //! Tracks which group members are reachable from this node and which protocol they have, and logs each outage once. The
-//! polling task in `origins.rs` supplies the results.
+//! polling task in `polling.rs` supplies the results.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -49,21 +49,6 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
         true
     }
 
-    /// Whether every reachable member records connector runs. False during an upgrade from a version that does not.
-    fn keeps_runs(&self) -> bool {
-        true
-    }
-
-    /// Like [`Self::keeps_runs`], for verifications.
-    fn keeps_verifications(&self) -> bool {
-        true
-    }
-
-    /// Like [`Self::keeps_runs`], for known loss, backfill requests and behavior versions.
-    fn keeps_losses(&self) -> bool {
-        true
-    }
-
     /// The ID that all nodes of the group share, once this node knows it. A group restored from a backup has a new ID.
     fn group_id(&self) -> Option<String> {
         None

@@ -118,16 +118,13 @@ impl RunController {
     }
 
     async fn act(&self, now_ms: u64) -> Result<(), StoreError> {
-        let may_start = self.store.keeps_runs();
         let decide = |state: &ClusterState| -> Vec<Decision> {
             let involved = connectors(state).filter(|(_, connector)| {
                 connector.runs().is_some()
                     || connector.recorded_user_state.is_some()
                     || connector.config.contains_key(towpath_schedule::SCHEDULE)
             });
-            let decisions =
-                involved.filter(|(_, connector)| may_start || connector.run_in_progress().is_some());
-            decisions
+            involved
                 .filter_map(|(name, connector)| {
                     decide::decide(state, name, &self.progress(name, connector), now_ms)
                 })

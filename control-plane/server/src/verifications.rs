@@ -96,7 +96,7 @@ impl VerificationController {
 
     async fn follow_schedules(&self) -> Result<(), StoreError> {
         let decide = |state: &ClusterState| schedule::decide(state, now_ms());
-        if !self.store.keeps_verifications() || self.store.read_local(decide).is_empty() {
+        if self.store.read_local(decide).is_empty() {
             return Ok(());
         }
         let changes = self.store.read(decide).await?;

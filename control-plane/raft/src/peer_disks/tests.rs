@@ -77,13 +77,12 @@ async fn node_keeps_the_group_id_of_its_first_leader() {
 }
 
 #[tokio::test]
-async fn older_node_without_disk_and_group_ids_is_admitted() {
+async fn message_without_a_group_id_is_admitted_and_keeps_the_known_one() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     peer_disks.adopt(1, &of_leader("a", "first")).await.unwrap();
-    peer_disks.admit(&of_leader("", "")).unwrap();
-    peer_disks.recognize(2, "").await.unwrap();
-    peer_disks.adopt(1, &PeerRequest::default()).await.unwrap();
+    peer_disks.admit(&of_leader("", "first")).unwrap();
+    peer_disks.adopt(1, &of_leader("", "first")).await.unwrap();
     let known = peer_disks.known();
     assert_eq!((known.group.as_deref(), known.disks.len()), (Some("a"), 1));
 }
@@ -118,7 +117,7 @@ async fn cancelled_updates_are_applied_in_order_or_not_at_all() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     let of = |disk: String| PeerRequest {
-        // Older versions send no revision.
+        // Equal revisions leave only the order of the calls to decide.
         revision: 0,
         ..of_leader("a", &disk)
     };

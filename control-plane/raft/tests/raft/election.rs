@@ -50,16 +50,3 @@ async fn node_with_the_longer_log_wins_the_election() {
     group.everywhere("orders", "last").await;
     group.stop().await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn election_succeeds_with_nodes_that_lack_pre_vote() {
-    let mut group = Group::of_mixed(3, |_| {}, |id| if id == 1 { &[] } else { &["Canvass"] }).await;
-    for _ in 0..2 {
-        let leader = group.leader().await;
-        let config = group.take(leader).await;
-        assert_ne!(group.leader().await, leader);
-        group.put("orders", "1").await;
-        group.restart(config).await;
-    }
-    group.stop().await;
-}

@@ -21,7 +21,7 @@ struct Node {
 }
 
 impl Node {
-    /// Starts a node. To simulate an older version, it does not implement the `unknown` RPCs.
+    /// Starts a node on which the `unknown` RPCs fail.
     async fn start(config: RaftConfig, listener: Listener, unknown: &'static [&'static str]) -> Self {
         wait_for_unlock(&config.dir);
         let mut node = Self {
@@ -70,11 +70,11 @@ impl Group {
     }
 
     pub(crate) async fn with_size(count: u64, adjust: impl Fn(&mut RaftConfig)) -> Self {
-        Self::of_mixed(count, adjust, |_| &[]).await
+        Self::with_failing_rpcs(count, adjust, |_| &[]).await
     }
 
-    /// Starts a mixed-version group. `unknown` gives the RPCs that each node does not implement.
-    pub(crate) async fn of_mixed(
+    /// Starts a group. `unknown` gives the RPCs that fail on each node.
+    pub(crate) async fn with_failing_rpcs(
         count: u64,
         adjust: impl Fn(&mut RaftConfig),
         unknown: impl Fn(u64) -> &'static [&'static str],

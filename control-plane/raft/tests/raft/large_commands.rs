@@ -145,23 +145,6 @@ async fn large_command_is_discarded_when_its_proposal_is_cancelled() {
     store.shutdown().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn large_command_is_not_split_in_a_mixed_version_group() {
-    let group = Group::of_mixed(3, |_| {}, |_| &["/Canvass"]).await;
-    let store = group.store(group.leader().await);
-    must_put(store, "orders", "1").await;
-    let before = store.metrics().borrow().applied_index;
-    must_put(store, "orders", &long(MEGABYTE)).await;
-    let entries = store.metrics().borrow().applied_index.zip(before);
-    assert!(
-        entries.is_some_and(|(after, before)| after - before < 3),
-        "{entries:?}"
-    );
-    let refused = store.propose(put("orders", &"x".repeat(9 * MEGABYTE))).await;
-    assert!(matches!(refused, Err(StoreError::TooLarge { .. })));
-    group.stop().await;
-}
-
 fn on_disk(dir: &std::path::Path) -> usize {
     let files = std::fs::read_dir(dir).unwrap();
     let lengths = files.map(|file| usize::try_from(file.unwrap().metadata().unwrap().len()).unwrap());

@@ -174,7 +174,7 @@ async fn handover_from_another_node_than_the_leader_releases_nobody() {
 
 #[tokio::test(start_paused = true)]
 async fn leader_asks_a_majority_for_each_read_if_followers_make_no_promises() {
-    let group = Group::of_mixed(3, |_| {}, |_| &["/Canvass"]).await;
+    let group = Group::with_failing_rpcs(3, |_| {}, |_| &["/Canvass"]).await;
     let store = group.store(group.leader().await);
     must_put(store, "orders", "1").await;
     tokio::time::sleep(DEFAULT_ELECTION_TIMEOUT).await;

@@ -4,15 +4,17 @@ use std::path::Path;
 
 use flate2::read::GzDecoder;
 use tempfile::TempDir;
-use tonic::Code;
-use towpath_raft::{ClusterStore as _, RaftConfig, RaftStore, Reads as _};
-use towpath_state::{ClusterState, Origin, RunOutcome};
-use towpath_types::TargetState;
-use towpath_wire::v1::PeerRequest;
+use tonic::transport::Server;
+use tonic::{Code, Request, Response, Status};
+use towpath_raft::{ClusterStore as _, RaftConfig, Reads as _};
+use towpath_state::{ClusterState, Command, Origin, RunOutcome};
+use towpath_types::{Protocol, TargetState};
 use towpath_wire::v1::raft_peers_client::RaftPeersClient;
+use towpath_wire::v1::raft_peers_server::{RaftPeers, RaftPeersServer};
+use towpath_wire::v1::{PeerAnswer, PeerRequest};
 
 use crate::group::Group;
-use crate::support::{must_put, open, put, wait_until};
+use crate::support::{config, must_put, open, open_with, put, wait_until};
 
 /// A version 1 data directory with a snapshot and later log entries. This crate's `writer` example wrote it until it
 /// was killed.
@@ -115,56 +117,142 @@ async fn newer_message_format_is_rejected_with_an_upgrade_hint() {
     group.stop().await;
 }
 
-/// Proposes one command and returns the number of the last event.
-async fn events_after(store: &RaftStore, value: &str) -> u64 {
+#[tokio::test(start_paused = true)]
+async fn every_node_records_events() {
+    let group = Group::of_three(|_| {}).await;
+    let leader = group.store(group.leader().await);
     let origin = Origin {
         at_ms: 1_795_377_109_392,
         ..Origin::default()
     };
-    store
-        .propose_from(put("orders", value), origin)
+    leader
+        .propose_from(put("orders", "1"), origin)
         .await
         .unwrap()
         .unwrap();
-    store.read_local(ClusterState::last_event)
-}
 
-#[tokio::test(start_paused = true)]
-async fn events_are_recorded_only_if_all_nodes_support_them() {
-    let group = Group::of_three(|_| {}).await;
-    let leader = group.store(group.leader().await);
-    assert_eq!(events_after(leader, "1").await, 1);
-    assert!(leader.keeps_runs() && leader.keeps_verifications() && leader.keeps_losses());
     group.everywhere("orders", "1").await;
     for node in 1..=3 {
         assert_eq!(group.store(node).read_local(|state| state.events().len()), 1);
     }
     group.stop().await;
+}
 
-    // Node 3 simulates an older version that does not support events.
-    let older = |id: u64| -> &'static [&'static str] { if id == 3 { &["/Canvass"] } else { &[] } };
-    let group = Group::of_mixed(3, |_: &mut RaftConfig| {}, older).await;
-    let leader = group.store(group.leader().await);
-    let mut kept = events_after(leader, "0").await;
-    wait_until("the leader to notice it", async || {
-        let before = std::mem::replace(&mut kept, events_after(leader, "x").await);
-        before == kept && !leader.keeps_runs() && !leader.keeps_verifications() && !leader.keeps_losses()
-    })
-    .await;
+#[tokio::test(start_paused = true)]
+async fn member_has_a_protocol_only_while_it_responds() {
+    let mut group = Group::of_three(|_| {}).await;
+    let leader = group.leader().await;
+    let known = |group: &Group| {
+        let members = group.store(leader).members().into_iter();
+        let current = members.filter(|member| member.protocol == Some(Protocol::CURRENT));
+        current.count()
+    };
+    wait_until("every member's protocol", async || known(&group) == 3).await;
+
+    group.kill(group.others(leader)[0]).await;
+    wait_until("the next poll", async || known(&group) == 2).await;
+    group.stop().await;
+}
+
+/// Answers polls as a node of release 0.1.7 does, and nothing else.
+struct PreviousRelease;
+
+type Answer = Result<Response<PeerAnswer>, Status>;
+
+#[tonic::async_trait]
+impl RaftPeers for PreviousRelease {
+    async fn canvass(&self, _: Request<PeerRequest>) -> Answer {
+        Ok(Response::new(PeerAnswer {
+            format_version: 1,
+            body: br#"{"Ok":{"granted":false,"reads_parts":true,"keeps_losses":true}}"#.to_vec(),
+            disk: "old".to_owned(),
+        }))
+    }
+
+    async fn append_entries(&self, _: Request<PeerRequest>) -> Answer {
+        Err(Status::unavailable(""))
+    }
+
+    async fn vote(&self, _: Request<PeerRequest>) -> Answer {
+        Err(Status::unavailable(""))
+    }
+
+    async fn install_snapshot(&self, _: Request<PeerRequest>) -> Answer {
+        Err(Status::unavailable(""))
+    }
+
+    async fn hand_over(&self, _: Request<PeerRequest>) -> Answer {
+        Err(Status::unavailable(""))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_of_the_previous_release_cannot_join_after_the_protocol_has_risen() {
+    let mut group = Group::of_one().await;
+    let (old, listener) = group.prepare(2);
+    let serving = Server::builder()
+        .add_service(RaftPeersServer::new(PreviousRelease))
+        .serve_with_incoming(listener);
+    let store = group.store(1);
+    let to = Protocol::CURRENT;
+    store
+        .propose(Command::RaiseProtocol { to })
+        .await
+        .unwrap()
+        .unwrap();
+
+    let refusal = tokio::select! {
+        added = store.add_member(old.node, old.member) => added.unwrap_err().to_string(),
+        served = serving => panic!("{served:?}"),
+    };
+    let expected = "node 2 has protocol 1, but the cluster requires protocol 2: upgrade the node";
+    assert!(refusal.contains(expected), "{refusal}");
+    assert_eq!(store.members().len(), 1);
     group.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_can_stop_when_peers_do_not_support_handover() {
-    let older = |id: u64| -> &'static [&'static str] { if id == 1 { &[] } else { &["/HandOver"] } };
-    let mut group = Group::of_mixed(3, |_: &mut RaftConfig| {}, older).await;
+async fn protocol_survives_a_restart_from_the_log_and_from_a_snapshot() {
+    let dir = TempDir::new().unwrap();
+    let mut config = config(dir.path());
+    config.log.snapshot_every = 20;
+    config.log.keep = 2;
+    let mut store = open_with(config.clone()).await;
+    must_put(&store, "before", "1").await;
+    let to = Protocol::CURRENT;
+    store
+        .propose(Command::RaiseProtocol { to })
+        .await
+        .unwrap()
+        .unwrap();
+
+    for (writes, has_snapshot) in [(1, false), (60, true)] {
+        for number in 0..writes {
+            must_put(&store, "after", &number.to_string()).await;
+        }
+        let before = store.read_local(Clone::clone);
+        store.shutdown().await;
+        drop(store);
+
+        store = open_with(config.clone()).await;
+        assert_eq!(store.read(ClusterState::protocol).await, Ok(to));
+        assert!(store.read_local(|state| *state == before));
+        assert_eq!(store.metrics().borrow().snapshot_index.is_some(), has_snapshot);
+    }
+    store.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_can_stop_when_the_handover_fails() {
+    let failing = |id: u64| -> &'static [&'static str] { if id == 1 { &[] } else { &["/HandOver"] } };
+    let mut group = Group::with_failing_rpcs(3, |_: &mut RaftConfig| {}, failing).await;
     let first = group.leader().await;
     assert_eq!(first, 1, "the one that formed the group");
     must_put(group.store(first), "orders", "1").await;
     group.everywhere("orders", "1").await;
     group.store(first).hand_over().await;
     group.kill(first).await;
-    // The others elect a leader after their election timeout, as they did before leadership transfer existed.
+    // The others elect a leader after their election timeout.
     group.put("orders", "2").await;
     group.everywhere("orders", "2").await;
     group.stop().await;

@@ -3,15 +3,14 @@
 use http::StatusCode;
 use towpath_raft::Reads as _;
 use towpath_rest::backfill::BackfillRequest;
+use towpath_types::ConnectorKind;
 use towpath_types::copy::{ORDERED, is_enabled};
-use towpath_types::{ConnectorConfig, ConnectorKind};
 use towpath_wire::v1::reported_table::{Load, State};
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::{features, v1};
 
 use super::App;
 use super::backfill::Signal;
-use super::validation::add_error;
 use crate::clock::now_ms;
 use crate::copies::{SinkReport, last_resync, shown_load, sinks_of, source_name};
 use crate::error::ApiError;
@@ -123,31 +122,6 @@ impl App {
             target_state: target.to_string(),
             sinks,
         })
-    }
-
-    /// Refuses a new ordered copy while an older node is a member. As the leader, that node would place the copy on any
-    /// worker.
-    pub(super) fn validate_copy(
-        &self,
-        name: &str,
-        config: &ConnectorConfig,
-        answer: &mut v1::ValidationAnswer,
-    ) {
-        let store = &self.node.store;
-        let exists = || {
-            store.read_local(|state| {
-                state
-                    .connector(name)
-                    .is_some_and(|old| old.config.is_ordered_copy())
-            })
-        };
-        // Use `keeps_losses` as the version check, because the same release added known loss and ordered copies.
-        if config.is_ordered_copy() && !store.keeps_losses() && !exists() {
-            let message = format!(
-                "`{ORDERED}` needs every node of the control plane to be upgraded; finish the upgrade first"
-            );
-            add_error(answer, ORDERED, None, &message);
-        }
     }
 }
 

@@ -12,8 +12,6 @@ use crate::clock::now_ms;
 use crate::error::ApiError;
 use crate::runs::{Decision, Progress, TargetChange, next_run_ms, settings_of};
 
-const OLDER_MEMBER: &str = "a node of the control plane does not support runs; finish the upgrade";
-
 impl App {
     pub(crate) async fn start_run(&self, name: &str) -> Result<v1::Run, ApiError> {
         self.start_unless_in_conflict(name, self.propose_run(name)).await
@@ -25,7 +23,7 @@ impl App {
         let found = self.read(|state| {
             let connector = state.connector_info(name)?.name.clone();
             let change = TargetChange::by_run(state.connector(name)?, TargetState::Running);
-            Some((connector, change, self.why_no_run(state, name)))
+            Some((connector, change, why_no_run(state, name)))
         });
         let (connector, change, refusal) = found.await?.ok_or_else(not_found)?;
 
@@ -61,28 +59,6 @@ impl App {
         listed.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))
     }
 
-    fn why_no_run(&self, state: &ClusterState, name: &str) -> Option<String> {
-        let connector = state.connector(name)?;
-        if let Some(run) = connector.run_in_progress() {
-            let number = run.number;
-            return Some(format!(
-                "run {number} is in progress; wait for it, or stop the connector"
-            ));
-        }
-        self.suspension(&connector.config, connector.target)
-    }
-
-    /// Returns why no run can start, whether on request or by the schedule.
-    fn suspension(&self, config: &ConnectorConfig, target: TargetState) -> Option<String> {
-        if target == TargetState::Paused {
-            return Some("the connector is paused; stop or resume it".to_owned());
-        }
-        if !self.node.store.keeps_runs() {
-            return Some(OLDER_MEMBER.to_owned());
-        }
-        settings_of(config).err().map(|error| error.to_string())
-    }
-
     pub(super) fn listed_runs(&self, state: &ClusterState, name: &str) -> Option<v1::ListRunsResponse> {
         let connector = state.connector(name)?;
         let progress = self
@@ -90,7 +66,7 @@ impl App {
             .runs
             .progress(state.connector_info(name)?.name, connector);
         let schedule = settings_of(&connector.config).unwrap_or_default().schedule;
-        let suspended = self.suspension(&connector.config, connector.target);
+        let suspended = suspension(&connector.config, connector.target);
         let next = schedule.as_ref().filter(|_| suspended.is_none());
         let runs = connector.runs().into_iter().flat_map(|runs| &runs.recent);
         Some(v1::ListRunsResponse {
@@ -104,6 +80,25 @@ impl App {
             missed: connector.runs().map_or(0, |runs| runs.missed),
         })
     }
+}
+
+fn why_no_run(state: &ClusterState, name: &str) -> Option<String> {
+    let connector = state.connector(name)?;
+    if let Some(run) = connector.run_in_progress() {
+        let number = run.number;
+        return Some(format!(
+            "run {number} is in progress; wait for it, or stop the connector"
+        ));
+    }
+    suspension(&connector.config, connector.target)
+}
+
+/// Returns why no run can start, whether on request or by the schedule.
+fn suspension(config: &ConnectorConfig, target: TargetState) -> Option<String> {
+    if target == TargetState::Paused {
+        return Some("the connector is paused; stop or resume it".to_owned());
+    }
+    settings_of(config).err().map(|error| error.to_string())
 }
 
 /// Validates the `run.*` keys here, because a worker of an earlier release accepts them without knowing them.

@@ -144,7 +144,6 @@ impl App {
         check: Option<CopyCheck<'_>>,
     ) -> Result<ValidationAnswer, ApiError> {
         let mut answer = self.validate_accepting(name, config, check, &[]).await?;
-        self.validate_copy(name, config, &mut answer);
         if !answer.warnings.iter().any(is_blocking) {
             return Ok(answer);
         }

@@ -46,12 +46,6 @@ impl App {
         self.await_workers(|_| true).await?;
         let checked = self.read(|state| able_workers(state, &self.node.directory, &name, &request).map(drop));
         checked.await??;
-        if !self.node.store.keeps_verifications() {
-            return Err(conflict(
-                &name,
-                "a node of the control plane does not support verifications; finish the upgrade",
-            ));
-        }
 
         let id = uuid::Uuid::new_v4().simple().to_string();
         self.propose_verification_step(
@@ -142,9 +136,7 @@ impl App {
                 .iter()
                 .map(|one| self.verification_summary(name, one))
                 .collect(),
-            next_ms: next_ms
-                .filter(|_| self.node.store.keeps_verifications())
-                .map(signed),
+            next_ms: next_ms.map(signed),
         })
     }
 

@@ -170,18 +170,6 @@ impl ClusterStore for MeteredStore {
         self.store.is_replicating()
     }
 
-    fn keeps_runs(&self) -> bool {
-        self.store.keeps_runs()
-    }
-
-    fn keeps_losses(&self) -> bool {
-        self.store.keeps_losses()
-    }
-
-    fn keeps_verifications(&self) -> bool {
-        self.store.keeps_verifications()
-    }
-
     fn members(&self) -> Vec<GroupMember> {
         self.store.members()
     }

@@ -111,11 +111,9 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
     let topics = topics.map_err(SessionEnd::BadMessage)?;
 
     // Open the gaps first, because a topic is new only until it is recorded.
-    if log.store.keeps_losses() {
-        for used in &topics {
-            for origin in log.store.read_local(|state| origins_for_topics(state, used)) {
-                log.write_from(Command::no_op(), origin).await?;
-            }
+    for used in &topics {
+        for origin in log.store.read_local(|state| origins_for_topics(state, used)) {
+            log.write_from(Command::no_op(), origin).await?;
         }
     }
 
@@ -127,13 +125,10 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
     Ok(())
 }
 
-/// Stores a report's gaps. While a member of the control plane cannot record them, the worker keeps them and reports
-/// them as ordinary findings (invariant 6).
 async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<(), SessionEnd> {
     let unit = report.unit.take();
-    let is_stored = log.store.keeps_losses();
     let may_hold_topics = report.detected.iter().any(|group| group.is_for_mirrors);
-    if is_stored && let Ok(id) = required_unit(unit.clone()) {
+    if let Ok(id) = required_unit(unit.clone()) {
         let worker = &log.session.reporter.worker;
         for origin in log
             .store
@@ -153,7 +148,10 @@ async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<()
     // Ignore a failure to send, because the reports that follow must be written even if the worker has disconnected.
     let _disconnected = send(
         log,
-        Message::GapReportHandled(v1::GapReportHandled { unit, is_stored }),
+        Message::GapReportHandled(v1::GapReportHandled {
+            unit,
+            is_stored: true,
+        }),
     )
     .await;
     Ok(())
@@ -256,7 +254,7 @@ async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result
                 error: None,
                 in_kafka: messages::kafka_offsets_of(state, &connector),
                 notes: notes_of(state, &connector),
-                stores_notes: log.store.keeps_losses(),
+                stores_notes: true,
             }),
             Some(error) => v1::OffsetsFound {
                 request_id,
