@@ -37,7 +37,7 @@
 mod apply;
 mod autoscale;
 mod backup;
-mod command;
+mod change;
 mod events;
 mod history;
 mod identity;
@@ -62,7 +62,7 @@ mod verifications;
 pub use apply::{cause_in, is_wrapper};
 pub use autoscale::{Autoscaler, Autoscaling, LagSample, Scaling};
 pub use backup::{BackupError, is_after_restore};
-pub use command::{
+pub use change::{
     Assignment, Command, Expect, HeldUnit, OffsetChange, OffsetCommit, PinChange, Registration,
     RemovalReason, Replaces, Reporter, RestartFilter, RestartScope, Revocation, TaskTopics, UnitReport,
 };
