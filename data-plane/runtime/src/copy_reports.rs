@@ -2,7 +2,7 @@
 //! Even two tasks on one worker communicate through the leader, which decides who may receive a report.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use async_trait::async_trait;
@@ -21,7 +21,6 @@ pub struct CopyExchange {
     has_news: Arc<Notify>,
     /// The received reports, by source connector. Reports can arrive before the source's task has started.
     inboxes: Mutex<HashMap<String, Arc<Inbox>>>,
-    is_leader_too_old: AtomicBool,
 }
 
 /// The report of one sink task. Dropping it withdraws the report.
@@ -73,8 +72,7 @@ impl CopyExchange {
     }
 
     /// Triggers a resend of the outgoing reports, because the leader keeps reports for only one session.
-    pub fn begin_session(&self, takes_reports: bool) {
-        self.is_leader_too_old.store(!takes_reports, Ordering::Relaxed);
+    pub fn begin_session(&self) {
         self.has_news.notify_one();
     }
 
@@ -84,10 +82,6 @@ impl CopyExchange {
             lock(&inbox.reports).clear();
             inbox.has_news.notify_one();
         }
-    }
-
-    pub(crate) fn is_leader_too_old(&self) -> bool {
-        self.is_leader_too_old.load(Ordering::Relaxed)
     }
 
     pub(crate) fn reports_for(&self, source: &str) -> Arc<dyn CopyReports> {

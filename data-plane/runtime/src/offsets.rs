@@ -41,8 +41,8 @@ pub struct KeptOffsets {
     pub offsets: Vec<(OffsetMap, OffsetMap)>,
     /// How these offsets relate to those in Kafka. `None` if the connector has never written offsets to Kafka.
     pub in_kafka: Option<KafkaOffsetMarks>,
-    /// The connector's notes. `None` if the control plane stores none.
-    pub notes: Option<BTreeMap<String, String>>,
+    /// What the connector's tasks remember across restarts, by key.
+    pub notes: BTreeMap<String, String>,
 }
 
 /// Tracks whether the store or Kafka has the latest offsets, for a connector that has written offsets to Kafka.

@@ -346,7 +346,7 @@ impl Session {
             units = held.len(),
             "registered with the control plane"
         );
-        self.mark_registered(&leader.endpoint, &registered);
+        self.mark_registered(&leader.endpoint);
         self.exchange(leader, &registered, first_sent, stop).await
     }
 
@@ -358,9 +358,9 @@ impl Session {
         first_sent: Instant,
         stop: &CancellationToken,
     ) -> Result<Ended, SessionError> {
-        let mut gaps = self.health.begin_session(registered);
+        let mut gaps = self.health.begin_session();
         let lease = Lease::new(Duration::from_millis(u64::from(registered.lease_ms)), first_sent);
-        let mut stream = Stream::new(leader.outgoing.clone(), lease, registered.takes_parts);
+        let mut stream = Stream::new(leader.outgoing.clone(), lease);
         stream.kafka_state(self.kafka_error.borrow_and_update().clone());
         let mut heartbeat = beats(registered.heartbeat_interval_ms);
         let departure = self.departure.clone();
@@ -375,7 +375,7 @@ impl Session {
 
         loop {
             tokio::select! {
-                message = leader.receive() => self.receive(&mut stream, &mut gaps, message?)?,
+                message = leader.receive() => self.receive(&mut stream, &gaps, message?)?,
                 _tick = heartbeat.tick() => self.heartbeat(&mut stream),
                 room = stream.room(), if stream.has_messages() => {
                     stream.send_next(room.map_err(|_| SessionError::Closed)?);
@@ -407,7 +407,7 @@ impl Session {
         }
     }
 
-    fn mark_registered(&mut self, endpoint: &str, registered: &v1::Registered) {
+    fn mark_registered(&mut self, endpoint: &str) {
         self.outputs.membership.registered(endpoint);
         self.outputs.registered.send_replace(true);
         self.outputs
@@ -415,7 +415,7 @@ impl Session {
             .send_replace(open::for_users(&self.dialer, endpoint));
         self.assigned = Assigned::default();
         self.answers.forget();
-        self.copies.begin_session(registered.takes_copy_reports);
+        self.copies.begin_session();
     }
 
     fn heartbeat(&self, stream: &mut Stream) {
@@ -449,7 +449,7 @@ impl Session {
     fn receive(
         &mut self,
         stream: &mut Stream,
-        gaps: &mut GapReporter,
+        gaps: &GapReporter,
         message: v1::ControlMessage,
     ) -> Result<(), SessionError> {
         let Some(message) = message.message else {

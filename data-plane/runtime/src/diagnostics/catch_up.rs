@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use towpath_connect::Finding;
 use towpath_connect::source::{SourceActivity, SourceTask};
 
-use super::GapQueue;
 use super::findings::missing_data;
 
 /// How often a sink commits in a run while records keep arriving. Each commit makes the sink flush.
@@ -29,8 +28,6 @@ pub struct RunGoal {
     pub idle: Duration,
     /// Whether [`SourceActivity::Blocked`] counts as idle.
     pub is_blocked_idle: bool,
-    /// Whether the task's plugin is notified of the run.
-    pub notifies_task: bool,
 }
 
 #[derive(Debug, Default)]
@@ -101,7 +98,6 @@ impl CatchUp {
             run,
             idle: Duration::MAX,
             is_blocked_idle: false,
-            notifies_task: true,
         };
         self.lock().get_or_insert_with(|| Watch::new(goal, 0));
     }
@@ -112,14 +108,9 @@ impl CatchUp {
         let mut watch = self.lock();
         watch.take_if(|watch| watch.goal.run != goal.run);
         let watch = watch.get_or_insert_with(|| Watch::new(goal, read));
-        // Keep `notifies_task` once it is set, because a leader of an earlier release may take over a run that the task
-        // was already notified of.
-        let notifies_task = goal.notifies_task || watch.goal.notifies_task;
-        watch.goal = RunGoal {
-            notifies_task,
-            ..goal
-        };
+        watch.goal = goal;
         watch.checked_at = Instant::now();
+
         let is_quiet = std::mem::replace(&mut watch.read, read) == read;
         if is_quiet || watch.sink_commit_requested_at.elapsed() >= BUSY_COMMIT_INTERVAL {
             watch.sink_commit_requested_at = Instant::now();
@@ -135,14 +126,12 @@ impl CatchUp {
     /// The run that a source task's plugin sees.
     pub(crate) fn current_run(&self) -> Option<u64> {
         let watch = self.lock();
-        let watch = watch
-            .as_ref()
-            .filter(|watch| watch.goal.notifies_task && watch.is_current());
+        let watch = watch.as_ref().filter(|watch| watch.is_current());
         watch.map(|watch| watch.goal.run)
     }
 
-    pub(super) fn missing_input(&self, queue: &GapQueue) -> Option<String> {
-        missing_data(self.lock().as_ref()?.findings.iter(), queue)
+    pub(super) fn missing_input(&self) -> Option<String> {
+        missing_data(self.lock().as_ref()?.findings.iter())
     }
 
     /// Returns whether a source task has reached the end of the run's data and must not be polled. Call this only when
@@ -233,7 +222,6 @@ mod tests {
         run: 1,
         idle: Duration::from_secs(5),
         is_blocked_idle: false,
-        notifies_task: true,
     };
 
     /// Notes one empty poll a second, and returns whether the commit is due afterwards.
@@ -283,15 +271,8 @@ mod tests {
         assert_eq!(catch_up.current_run(), Some(1));
         tokio::time::advance(RUN_EXPIRY).await;
         assert_eq!(catch_up.current_run(), None);
-        let from_older_leader = RunGoal {
-            run: 2,
-            notifies_task: false,
-            ..GOAL
-        };
-        catch_up.check(from_older_leader, 0);
-        assert_eq!(catch_up.current_run(), None);
-        catch_up.check(RunGoal { run: 3, ..GOAL }, 0);
-        assert_eq!(catch_up.current_run(), Some(3));
+        catch_up.check(RunGoal { run: 2, ..GOAL }, 0);
+        assert_eq!(catch_up.current_run(), Some(2));
     }
 
     #[tokio::test(start_paused = true)]

@@ -11,9 +11,9 @@ use towpath_config::validation::{Warning, WarningKind};
 use towpath_connect::{ConfigMap, Finding, FindingKind, GapState, Severity};
 use towpath_types::{Epoch, UnitId, UnitState};
 
+use super::Diagnostics;
 use super::gaps::stored_gaps;
 use super::waits::UNAVAILABLE_AFTER;
-use super::{Diagnostics, GapQueue};
 use crate::meter::TaskMeter;
 
 /// How often a task's loop asks its plugin and its consumer for their findings.
@@ -98,8 +98,8 @@ pub(super) struct Observed {
     missing_topics: Option<(Instant, Finding)>,
     /// An error that the unit retries without showing it in its status, and since when.
     retried_error: Option<(Instant, String)>,
-    /// The latest data loss that the runtime has found, by cause. Used for notices, and when the leader does not store
-    /// gaps. The entries survive automatic restarts.
+    /// The latest data loss that the runtime has found, by cause. [`is_shown`] selects those that the worker reports
+    /// itself. The entries survive automatic restarts.
     losses: BTreeMap<&'static str, Finding>,
 }
 
@@ -155,26 +155,26 @@ impl Observed {
     }
 
     /// Describes the plugin's findings that a task's status shows.
-    pub(super) fn incomplete_copy(&self, queue: &GapQueue) -> Option<String> {
+    pub(super) fn incomplete_copy(&self) -> Option<String> {
         let shown = self
             .plugin
             .iter()
             .filter(|finding| finding.kind != FindingKind::MissingInput && !finding.is_being_repaired);
-        missing_data(shown, queue)
+        missing_data(shown)
     }
 
     /// Describes the missing data that makes a run fail. For an ordered copy, findings under repair are excluded,
     /// because its run waits for the repairs.
-    pub(super) fn missing_data(&self, queue: &GapQueue, config: &ConfigMap) -> Option<String> {
+    pub(super) fn missing_data(&self, config: &ConfigMap) -> Option<String> {
         let awaits_repairs = Handling::from_config(config).checks_own_delivery;
         let lasting = self
             .plugin
             .iter()
             .filter(|finding| !(finding.is_being_repaired && awaits_repairs));
-        missing_data(self.losses.values().chain(lasting), queue)
+        missing_data(self.losses.values().chain(lasting))
     }
 
-    pub(super) fn findings(&self, state: UnitState, queue: &GapQueue) -> Vec<UnitFinding> {
+    pub(super) fn findings(&self, state: UnitState) -> Vec<UnitFinding> {
         let is_current = |finding: &&Finding| match state {
             UnitState::Running => true,
             // Hide these findings while the task is paused, because it does not retry and so would not notice that they
@@ -188,7 +188,7 @@ impl Observed {
 
         let current = self.plugin.iter().filter(is_current).chain(self.losses.values());
         let mut findings: Vec<_> = current
-            .filter(|finding| is_shown(finding, queue))
+            .filter(|finding| is_shown(finding))
             .map(UnitFinding::from)
             .collect();
 
@@ -212,21 +212,18 @@ impl Observed {
 
 /// Whether the worker shows a finding. Gaps that the leader stores are shown by the leader instead, because only the
 /// leader knows which gaps are cleared.
-fn is_shown(finding: &Finding, queue: &GapQueue) -> bool {
+fn is_shown(finding: &Finding) -> bool {
     let is_repair = finding
         .gaps
         .as_ref()
         .is_some_and(|gaps| gaps.state == GapState::Repaired);
-    let is_stored = queue.is_supported() && stored_gaps(finding).is_some();
+    let is_stored = stored_gaps(finding).is_some();
     !is_repair && (!is_stored || finding.severity == Severity::Failing)
 }
 
 /// Describes those findings that fail a run.
-pub(super) fn missing_data<'a>(
-    findings: impl Iterator<Item = &'a Finding>,
-    queue: &GapQueue,
-) -> Option<String> {
-    let missing = findings.filter(|finding| finding.means_missing_data() && is_shown(finding, queue));
+pub(super) fn missing_data<'a>(findings: impl Iterator<Item = &'a Finding>) -> Option<String> {
+    let missing = findings.filter(|finding| finding.means_missing_data() && is_shown(finding));
     let texts = missing.map(Finding::to_string);
     texts.reduce(|first, second| format!("{first}\n{second}"))
 }

@@ -2,7 +2,6 @@
 //! the session with a leader.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -44,11 +43,8 @@ pub struct GapReport {
 pub struct GapQueue {
     /// A std mutex: never held across an await.
     units: Mutex<HashMap<UnitId, Entry>>,
-    /// Whether the last known leader stores gaps. If it does not, gaps are ordinary findings, and no task waits for
-    /// them to be stored.
-    is_supported: AtomicBool,
     due: Notify,
-    handled: Notify,
+    stored: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -63,8 +59,7 @@ struct Entry {
 
 impl GapQueue {
     /// Marks all queued reports to be resent, because reports sent in an earlier session get no response.
-    pub fn begin_session(&self, is_supported: bool) {
-        self.is_supported.store(is_supported, Ordering::Release);
+    pub fn resend_all(&self) {
         self.lock().values_mut().for_each(|entry| entry.in_flight = 0);
         self.due.notify_one();
     }
@@ -74,7 +69,7 @@ impl GapQueue {
         self.due.notified().await;
     }
 
-    /// Returns the reports to send. Each stays queued until [`Self::mark_handled`] confirms it. A changed report is
+    /// Returns the reports to send. Each stays queued until [`Self::mark_stored`] confirms it. A changed report is
     /// sent without waiting for the previous response, because it must precede both the unit's next commit and the
     /// report that the unit has ended.
     pub fn take_due(&self) -> Vec<(UnitId, GapReport)> {
@@ -90,27 +85,22 @@ impl GapQueue {
         .collect()
     }
 
-    /// Records the leader's response to the unit's report.
-    pub fn mark_handled(&self, unit: &UnitId, is_stored: bool) {
-        self.is_supported.store(is_stored, Ordering::Release);
+    /// Records that the leader has stored a report of the unit.
+    pub fn mark_stored(&self, unit: &UnitId) {
         let mut units = self.lock();
         if let Some(entry) = units.get_mut(unit) {
             entry.in_flight = entry.in_flight.saturating_sub(1);
-            if is_stored && entry.in_flight == 0 && !entry.is_changed_since_sent {
+            if entry.in_flight == 0 && !entry.is_changed_since_sent {
                 units.remove(unit);
             } else {
                 self.due.notify_one();
             }
         }
-        self.handled.notify_waiters();
-    }
-
-    pub(super) fn is_supported(&self) -> bool {
-        self.is_supported.load(Ordering::Acquire)
+        self.stored.notify_waiters();
     }
 
     pub(super) fn is_waiting(&self, unit: &UnitId) -> bool {
-        self.is_supported() && self.lock().contains_key(unit)
+        self.lock().contains_key(unit)
     }
 
     /// Returns the unconfirmed changes of a connector's notes.
@@ -144,12 +134,11 @@ impl GapQueue {
 
     pub(super) async fn await_stored(&self, unit: &UnitId) -> bool {
         loop {
-            let handled = self.handled.notified();
-            let detected_at = self.lock().get(unit).and_then(|entry| entry.detected_at);
-            let Some(detected_at) = detected_at.filter(|_| self.is_supported()) else {
+            let stored = self.stored.notified();
+            let Some(detected_at) = self.lock().get(unit).and_then(|entry| entry.detected_at) else {
                 return true;
             };
-            if tokio::time::timeout_at(detected_at + STORE_TIMEOUT, handled)
+            if tokio::time::timeout_at(detected_at + STORE_TIMEOUT, stored)
                 .await
                 .is_err()
             {
@@ -190,7 +179,7 @@ mod tests {
         }
 
         for is_waiting in [true, false] {
-            queue.mark_handled(&unit, true);
+            queue.mark_stored(&unit);
             assert_eq!((queue.is_waiting(&unit), queue.take_due().len()), (is_waiting, 0));
         }
     }

@@ -85,8 +85,9 @@ impl GapReporter {
         Self { unit, gap_queue }
     }
 
-    pub(super) fn queue(&self) -> &GapQueue {
-        &self.gap_queue
+    /// Whether a report of the unit is still queued.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.gap_queue.is_waiting(&self.unit)
     }
 
     pub(super) async fn await_stored(&self) -> bool {
@@ -94,16 +95,12 @@ impl GapReporter {
     }
 
     pub(super) async fn read_notes(&self, store: &dyn OffsetStore) -> Option<BTreeMap<String, String>> {
-        if !self.gap_queue.is_supported() {
-            return None;
-        }
-
         let connector = self.unit.connector_name();
         // The queued notes are read first, because they may leave the queue while the response is in flight.
         let queued = self.gap_queue.notes(connector);
         let read = tokio::time::timeout(STORE_TIMEOUT, store.read(connector.as_str())).await;
 
-        let mut notes = read.ok()?.ok()?.notes?;
+        let mut notes = read.ok()?.ok()?.notes;
         notes.extend(queued);
         notes.retain(|_, value| !value.is_empty());
         Some(notes)
@@ -119,12 +116,8 @@ impl GapReporter {
     /// Reports a source task that wrote after its lease had ended, as on a suspended or isolated worker. Its records
     /// may have landed after those of the task that replaced it. Only the leader knows whether the task was replaced.
     pub(super) fn report_late_write(&self, epoch: Option<Epoch>) {
-        // Queue the report only if the leader can store it now. If it stayed queued until the end of an upgrade, it
-        // could be mistaken for a report about a later move of the task.
-        if self.gap_queue.is_supported() {
-            self.gap_queue
-                .update(&self.unit, |report| report.late_writer_epoch = epoch);
-        }
+        self.gap_queue
+            .update(&self.unit, |report| report.late_writer_epoch = epoch);
     }
 
     pub(super) fn queue_plugin_gaps(&self, queued: &mut QueuedGaps, findings: &[Finding], listing: Listing) {

@@ -301,8 +301,7 @@ impl UnitHistory {
         self.gaps.await_stored().await
     }
 
-    /// Reads the connector's notes. Returns `None` if the control plane is unavailable, or too old to store notes.
-    /// Cancel safe.
+    /// Reads the connector's notes. Returns `None` if the control plane is unavailable. Cancel safe.
     pub(crate) async fn read_notes(&self, store: &dyn OffsetStore) -> Option<BTreeMap<String, String>> {
         self.gaps.read_notes(store).await
     }

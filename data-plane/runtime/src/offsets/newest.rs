@@ -99,7 +99,7 @@ mod tests {
 
     fn kept(n: Option<i64>, newer_here: Option<u64>) -> KeptOffsets {
         KeptOffsets {
-            notes: None,
+            notes: Default::default(),
             offsets: n.map(|n| (partition(), offset(n))).into_iter().collect(),
             in_kafka: Some(KafkaOffsetMarks {
                 newer_here: newer_here

@@ -16,12 +16,7 @@ pub(super) fn check_connector(context: &UnitContext, resolved: Option<&ConfigMap
     context
         .history
         .set_warnings(warnings(context, resolved, Some(clients)));
-    // Warn about any remaining rate limit key, because a control plane that enforces rate limits removes these keys.
-    for key in towpath_types::RateLimit::KEYS {
-        if context.spec.connector_config.contains_key(key) {
-            warn!(key, "this limit is not enforced: upgrade the control plane");
-        }
-    }
+
     // Warnings about Kafka clients and the worker configuration are logged elsewhere.
     for Warning { key, message, kind } in warnings(context, resolved, None) {
         if kind != WarningKind::Worker {

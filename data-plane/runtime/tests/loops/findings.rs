@@ -284,7 +284,7 @@ fn tables(count: usize) -> impl Iterator<Item = Gap> {
 fn store_gaps(harness: &Harness) -> Option<GapReport> {
     let queue = harness.environment.diagnostics.gap_queue();
     let (unit, report) = queue.take_due().pop()?;
-    queue.mark_handled(&unit, true);
+    queue.mark_stored(&unit);
     Some(report)
 }
 
@@ -293,7 +293,6 @@ async fn gap_outlasts_its_task_and_its_session_and_holds_back_commits_until_it_i
     let mut harness = Harness::new("gap");
     let queue = harness.environment.diagnostics.gap_queue().clone();
     let committed = |h: &Harness| h.kafka.committed("connect-gap", "in");
-    queue.begin_session(true);
     harness.kafka.append("in", "a");
     harness
         .script
@@ -304,7 +303,7 @@ async fn gap_outlasts_its_task_and_its_session_and_holds_back_commits_until_it_i
     assert_eq!((harness.taken().as_str(), committed(&harness)), ("a", None));
     assert_eq!([queue.take_due().len(), queue.take_due().len()], [1, 0]);
 
-    queue.begin_session(true);
+    queue.resend_all();
     let report = store_gaps(&harness).unwrap();
     let ids = Vec::from_iter(report.detected["lost"].gaps.values().copied());
     assert_eq!(ids, [7_615_255_976_194_535_319], "stored IDs must not change");
@@ -318,27 +317,8 @@ async fn gap_outlasts_its_task_and_its_session_and_holds_back_commits_until_it_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn gap_is_an_ordinary_finding_until_all_nodes_can_store_it() {
-    let mut harness = Harness::new("gap-upgrade");
-    let queue = harness.environment.diagnostics.gap_queue().clone();
-    harness
-        .script
-        .with(|s| s.findings = vec![unread().with_gaps("lost", tables(1))]);
-    harness.start_source(&[]);
-    becomes(&harness, &[("needs-backfill", Degraded)]).await;
-    queue.begin_session(true);
-    queue.mark_handled(&queue.take_due()[0].0, false);
-    harness.until("the trace", Harness::has_trace).await;
-    assert_eq!(store_gaps(&harness).unwrap().detected.len(), 1);
-    becomes(&harness, &[]).await;
-    harness.until("no trace", |h| !h.has_trace()).await;
-    harness.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn tracked_gaps_are_reported_in_batches_and_end_only_after_a_successful_poll() {
     let mut harness = Harness::new("gap-tracked");
-    harness.environment.diagnostics.gap_queue().begin_session(true);
     harness.start_source(&[]);
     let mut reports = Vec::new();
     for remaining in (1..=25).rev() {
@@ -372,7 +352,6 @@ async fn source_is_a_late_writer_only_with_records_in_flight_after_its_lease() {
     ] {
         let mut harness = Harness::new(name);
         let diagnostics = harness.environment.diagnostics.clone();
-        diagnostics.gap_queue().begin_session(true);
         harness.kafka.hold_acks(is_held_before);
         harness.script.with(|s| s.numbers = 5);
         harness.start_source(&[]);

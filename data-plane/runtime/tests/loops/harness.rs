@@ -77,7 +77,7 @@ impl OffsetStore for FlakyStore {
             return Err(ConnectorError::retriable("the store is down"));
         }
         let kept = self.inner.read(connector).await?;
-        let notes = Some(self.notes.lock().unwrap().clone());
+        let notes = self.notes.lock().unwrap().clone();
         Ok(KeptOffsets { notes, ..kept })
     }
 }

@@ -41,7 +41,6 @@ async fn replaced_topic_is_a_gap_for_a_copy_or_a_lagging_sink_and_otherwise_a_no
             harness.stop().await;
         }
         let queue = harness.environment.diagnostics.gap_queue().clone();
-        queue.begin_session(true);
         harness.kafka.set_topic_id("b/east");
         harness
             .store
@@ -63,7 +62,7 @@ async fn replaced_topic_is_a_gap_for_a_copy_or_a_lagging_sink_and_otherwise_a_no
             harness
                 .until("the report", |_| !queue.take_due().is_empty())
                 .await;
-            queue.begin_session(true);
+            queue.resend_all();
         }
 
         let report = queue
@@ -102,7 +101,6 @@ async fn sink_continues_where_it_stopped_only_if_its_group_has_expired() {
         ("expiry-recreated", "a/east", 8, "", "abc"),
     ] {
         let mut harness = Harness::new(name);
-        harness.environment.diagnostics.gap_queue().begin_session(true);
         harness.kafka.set_topic_id("b/east");
         let stopped_ms = towpath_clock::now_ms() - days * DAY_MS;
         harness.store.notes.lock().unwrap().extend([

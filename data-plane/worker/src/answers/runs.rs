@@ -23,7 +23,6 @@ impl Answering {
             run: question.run,
             idle: Duration::from_millis(question.idle_ms),
             is_blocked_idle: question.is_blocked_idle,
-            notifies_task: question.assigns_runs,
         };
         let units = ConnectorName::new(&question.connector)
             .map(|name| self.environment.diagnostics.check_run(&name, goal))

@@ -32,8 +32,8 @@ type Reports = HashMap<UnitId, (Epoch, CopyReport)>;
 #[derive(Debug)]
 pub(crate) struct CopyRelay {
     exchange: Arc<CopyExchange>,
-    /// The earliest time for the next batch. `None` if the leader takes no reports.
-    ready_at: Option<Instant>,
+    /// The earliest time for the next batch.
+    ready_at: Instant,
     /// What the leader has received in this session.
     sent: Reports,
 }
@@ -42,14 +42,14 @@ impl CopyRelay {
     pub(crate) fn new(exchange: Arc<CopyExchange>) -> Self {
         Self {
             exchange,
-            ready_at: None,
+            ready_at: Instant::now(),
             sent: Reports::new(),
         }
     }
 
-    pub(super) fn begin_session(&mut self, takes_reports: bool) {
-        self.ready_at = takes_reports.then(Instant::now);
-        self.exchange.begin_session(takes_reports);
+    pub(super) fn begin_session(&mut self) {
+        self.ready_at = Instant::now();
+        self.exchange.begin_session();
     }
 
     pub(super) fn end_session(&mut self) {
@@ -59,15 +59,14 @@ impl CopyRelay {
 
     /// Waits until reports may have changed, and returns the messages for the changed reports. Cancel safe.
     pub(super) async fn next(&mut self) -> Vec<FromWorker> {
-        match self.ready_at {
-            Some(ready_at) if ready_at <= Instant::now() => {}
-            Some(ready_at) => tokio::time::sleep_until(ready_at).await,
-            None => std::future::pending().await,
+        if self.ready_at > Instant::now() {
+            tokio::time::sleep_until(self.ready_at).await;
         }
         self.exchange.outgoing_changed().await;
+
         let changes = self.changes(self.exchange.outgoing());
         let bytes: u64 = changes.iter().map(|change| change.encoded_len() as u64).sum();
-        self.ready_at = Some(Instant::now() + MIN_INTERVAL + Duration::from_millis(bytes / BYTES_PER_MS));
+        self.ready_at = Instant::now() + MIN_INTERVAL + Duration::from_millis(bytes / BYTES_PER_MS);
         changes.into_iter().map(FromWorker::CopyReport).collect()
     }
 

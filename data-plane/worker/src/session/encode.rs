@@ -90,17 +90,15 @@ fn unit_report(report: &UnitReport) -> v1::UnitReport {
     }
 }
 
-/// Encodes a connector's task configurations, in several parts if the control plane supports that.
-pub(super) fn task_configs(report: &TaskConfigsReport, takes_parts: bool) -> Vec<FromWorker> {
+/// Encodes a connector's task configurations, in as many parts as they need.
+pub(super) fn task_configs(report: &TaskConfigsReport) -> Vec<FromWorker> {
     let configs = |configs: Vec<&ConfigMap>| v1::TaskConfigs {
         connector: Some((&report.connector).into()),
         epoch: report.epoch.get(),
         configs: configs.into_iter().map(config).collect(),
         connector_revision: report.revision.get(),
     };
-    if !takes_parts {
-        return vec![FromWorker::TaskConfigs(configs(report.configs.iter().collect()))];
-    }
+
     let mut parts = parts(&report.configs, |config| FRAME_BYTES + text_bytes(config));
     // A connector without tasks still sends one empty part.
     let last = parts.pop().unwrap_or_default();
@@ -206,7 +204,7 @@ pub(super) fn offsets_found(answer: v1::OffsetsFound) -> towpath_connect::Result
     }
     let notes = answer.notes.into_iter().map(|note| (note.key, note.value));
     Ok(KeptOffsets {
-        notes: answer.stores_notes.then(|| notes.collect()),
+        notes: notes.collect(),
         ..kept_offsets(answer.offsets, answer.in_kafka)?
     })
 }

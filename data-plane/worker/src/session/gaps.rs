@@ -15,51 +15,44 @@ use super::health::truncated;
 
 /// The minimum time between two batches of reports, so that the losses of many partitions share a Raft write.
 const BATCH_INTERVAL: Duration = Duration::from_millis(250);
-/// The delay before a leader that could not store a report is asked again.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct GapReporter {
     queue: Arc<GapQueue>,
-    /// The earliest time for the next batch. `None` if the leader takes no reports.
-    ready_at: Option<Instant>,
+    /// The earliest time for the next batch.
+    ready_at: Instant,
 }
 
 impl GapReporter {
-    pub(super) fn new(queue: Arc<GapQueue>, registered: &v1::Registered) -> Self {
-        queue.begin_session(registered.takes_gap_reports);
-        let ready_at = registered.takes_gap_reports.then(Instant::now);
-        Self { queue, ready_at }
+    pub(super) fn new(queue: Arc<GapQueue>) -> Self {
+        queue.resend_all();
+        Self {
+            queue,
+            ready_at: Instant::now(),
+        }
     }
 
     /// Waits until reports may be due, and returns them. Cancel safe.
     pub(super) async fn next(&mut self) -> Vec<FromWorker> {
-        match self.ready_at {
-            Some(ready_at) if ready_at <= Instant::now() => {}
-            Some(ready_at) => tokio::time::sleep_until(ready_at).await,
-            None => std::future::pending().await,
+        if self.ready_at > Instant::now() {
+            tokio::time::sleep_until(self.ready_at).await;
         }
         self.queue.changed().await;
-        self.ready_at = Some(Instant::now() + BATCH_INTERVAL);
+        self.ready_at = Instant::now() + BATCH_INTERVAL;
         self.take()
     }
 
     pub(super) fn take(&self) -> Vec<FromWorker> {
-        let due = self.ready_at.map(|_| self.queue.take_due());
-        due.into_iter().flatten().map(encode).collect()
+        self.queue.take_due().into_iter().map(encode).collect()
     }
 
-    pub(super) fn handle(&mut self, response: v1::GapReportHandled) -> Result<(), WireError> {
-        self.queue
-            .mark_handled(&required_unit(response.unit)?, response.is_stored);
-        if !response.is_stored {
-            self.ready_at = Some(Instant::now() + RETRY_INTERVAL);
-        }
+    pub(super) fn handle(&self, response: v1::GapReportHandled) -> Result<(), WireError> {
+        self.queue.mark_stored(&required_unit(response.unit)?);
         Ok(())
     }
 
     /// Returns all unconfirmed reports, because a stopping worker cannot wait for the responses to those in flight.
     pub(super) fn finish(self) -> Vec<FromWorker> {
-        self.queue.begin_session(false);
+        self.queue.resend_all();
         self.take()
     }
 }

@@ -28,8 +28,8 @@ const MAX_TEXT_BYTES: usize = 2_000;
 #[derive(Debug)]
 pub(crate) struct HealthReporter {
     diagnostics: Arc<Diagnostics>,
-    /// When the findings are collected next. `None` if the leader takes no reports.
-    due_at: Option<Instant>,
+    /// When the findings are collected next.
+    due_at: Instant,
     /// The last report of each unit. It is kept across sessions, so that a new leader gets the same `since_ms`.
     units: HashMap<UnitId, Reported>,
 }
@@ -69,25 +69,23 @@ impl HealthReporter {
     pub(crate) fn new(diagnostics: Arc<Diagnostics>) -> Self {
         Self {
             diagnostics,
-            due_at: None,
+            due_at: Instant::now(),
             units: HashMap::new(),
         }
     }
 
     /// Returns the session's reporter for the findings that the leader stores.
-    pub(super) fn begin_session(&mut self, registered: &v1::Registered) -> GapReporter {
-        self.due_at = registered.takes_health_reports.then(Instant::now);
+    pub(super) fn begin_session(&mut self) -> GapReporter {
+        self.due_at = Instant::now();
         self.units.values_mut().for_each(|unit| unit.sent_at = None);
-        GapReporter::new(Arc::clone(self.diagnostics.gap_queue()), registered)
+        GapReporter::new(Arc::clone(self.diagnostics.gap_queue()))
     }
 
     /// Waits until the findings are due, and returns the messages for those that have changed. Cancel safe.
     pub(super) async fn next(&mut self) -> Vec<FromWorker> {
-        match self.due_at {
-            Some(due_at) => tokio::time::sleep_until(due_at).await,
-            None => std::future::pending().await,
-        }
-        self.due_at = Some(Instant::now() + COLLECT_INTERVAL);
+        tokio::time::sleep_until(self.due_at).await;
+        self.due_at = Instant::now() + COLLECT_INTERVAL;
+
         let changed = self.changes(self.diagnostics.findings(), towpath_clock::now_ms());
         let message = |units| FromWorker::HealthReports(v1::HealthReports { units });
         parts(changed, bytes_of).into_iter().map(message).collect()
@@ -208,13 +206,10 @@ mod tests {
         tokio::time::advance(TEXT_REFRESH_INTERVAL).await;
         assert_eq!(sent(reporter, task(1, &[(Degraded, "two")]), 5).unwrap(), "two@3");
         assert_eq!(sent(reporter, task(1, &[(Failing, "all")]), 6).unwrap(), "all@3");
-        reporter.begin_session(&v1::Registered::default());
+        reporter.begin_session();
         assert_eq!(sent(reporter, task(1, &[(Failing, "all")]), 7).unwrap(), "all@3");
         assert_eq!(sent(reporter, task(2, &[(Failing, "all")]), 8).unwrap(), "all@8");
         assert_eq!(sent(reporter, task(2, &[]), 9).unwrap(), "");
-
-        let older_leader = tokio::time::timeout(COLLECT_INTERVAL * 2, reporter.next()).await;
-        assert!(older_leader.is_err(), "the leader did not ask for reports");
     }
 
     #[test]

@@ -21,8 +21,6 @@ use crate::outbox::{CommitAnswer, Outgoing, ReadAnswer};
 
 pub(super) struct Stream {
     outgoing: mpsc::Sender<v1::WorkerMessage>,
-    /// Whether the control plane accepts large messages in parts.
-    takes_parts: bool,
     /// The send queue. Its size is bounded, because nothing more is taken from the outbox until the queue is empty.
     waiting: VecDeque<FromWorker>,
     /// A lower-priority queue for task configurations, which can be numerous.
@@ -36,10 +34,9 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new(outgoing: mpsc::Sender<v1::WorkerMessage>, lease: Lease, takes_parts: bool) -> Self {
+    pub(super) fn new(outgoing: mpsc::Sender<v1::WorkerMessage>, lease: Lease) -> Self {
         Self {
             outgoing,
-            takes_parts,
             waiting: VecDeque::new(),
             task_sets: VecDeque::new(),
             lease,
@@ -114,9 +111,7 @@ impl Stream {
     }
 
     pub(super) fn kafka_state(&mut self, error: Option<String>) {
-        if self.takes_parts {
-            self.enqueue(FromWorker::KafkaState(v1::KafkaState { error }));
-        }
+        self.enqueue(FromWorker::KafkaState(v1::KafkaState { error }));
     }
 
     /// When the oldest unacknowledged heartbeat was sent.
@@ -139,8 +134,7 @@ impl Stream {
     pub(super) fn enqueue_all(&mut self, outgoing: Outgoing) {
         self.waiting.extend(encode::unit_reports(&outgoing.units));
         for report in &outgoing.task_configs {
-            self.task_sets
-                .extend(encode::task_configs(report, self.takes_parts));
+            self.task_sets.extend(encode::task_configs(report));
         }
         for (task, topics) in &outgoing.topics {
             self.enqueue(FromWorker::TopicsUsed(encode::topics(task, topics)));

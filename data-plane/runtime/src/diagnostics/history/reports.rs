@@ -56,7 +56,7 @@ impl UnitHistory {
         let state = self.lock();
         let incomplete = || {
             self.unit.task_number()?;
-            Some(masked(&state.observed.incomplete_copy(self.gaps.queue())?).into_owned())
+            Some(masked(&state.observed.incomplete_copy()?).into_owned())
         };
         let wait = state.wait.as_ref().map(Wait::to_trace);
         wait.or_else(|| state.skips.streak_trace().map(str::to_owned))
@@ -90,7 +90,7 @@ impl UnitHistory {
                 .skips
                 .to_finding(&state.errors, unit_state, &spec.connector_config),
         );
-        findings.extend(state.observed.findings(unit_state, self.gaps.queue()));
+        findings.extend(state.observed.findings(unit_state));
         if findings
             .iter()
             .all(|finding| finding.severity == Severity::Notice)
@@ -166,7 +166,7 @@ impl UnitHistory {
         let is_source_task = self.unit.task_number().is_some() && !goal.idle.is_zero();
         let missing_data = state
             .observed
-            .missing_data(self.gaps.queue(), &self.spec.get()?.connector_config)
+            .missing_data(&self.spec.get()?.connector_config)
             .filter(|_| !is_source_task);
         drop(state);
 
@@ -174,7 +174,7 @@ impl UnitHistory {
         // Check the goal before reading the counters, so that the counters are final if the task has caught up.
         let source_activity = self.catch_up.check(goal, self.meter.read.get());
         // The gap queue is checked last, because the leader judges the run by the gaps that it has stored.
-        let is_storing = self.gaps.queue().is_waiting(&self.unit);
+        let is_storing = self.gaps.is_waiting();
         let storing = is_storing.then(|| "reporting whether data is missing".to_owned());
 
         Some(RunProgress {
@@ -187,7 +187,7 @@ impl UnitHistory {
             records_written: (self.meter.delivered.get()).saturating_sub(self.meter.skipped_after_put.get()),
             records_skipped: self.meter.skipped.get(),
             skip_cause,
-            missing_input: missing_data.or_else(|| self.catch_up.missing_input(self.gaps.queue())),
+            missing_input: missing_data.or_else(|| self.catch_up.missing_input()),
             commits: self.meter.commits.get(),
         })
     }

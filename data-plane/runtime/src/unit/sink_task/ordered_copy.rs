@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use towpath_connect::{Finding, FindingKind, Severity, SinkTaskContext};
+use towpath_connect::SinkTaskContext;
 use towpath_kafka_api::{ClientOwner, Subscription};
 
 use crate::diagnostics::NO_PROGRESS_AFTER;
@@ -61,13 +61,5 @@ pub(super) fn shows_progress(context: &UnitContext) -> bool {
         .report_of(&context.spec.unit);
     latest.is_some_and(|(report, changed_at)| {
         changed_at.elapsed() < report.activity.map_or(NO_PROGRESS_AFTER, |_| MAX_ACTIVITY)
-    })
-}
-
-pub(super) fn outdated_leader(context: &UnitContext) -> Option<Finding> {
-    let is_too_old = context.environment.diagnostics.copies().is_leader_too_old();
-    (is_too_old && context.handling.exchanges_reports).then(|| {
-        let message = "the control plane is too old to pass the sink's requests to its source, so no table can be loaded";
-        Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, "upgrade the control plane")
     })
 }

@@ -144,9 +144,7 @@ impl Task {
     }
 
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let mut findings = self.plugin.findings();
-        findings.extend(ordered_copy::outdated_leader(&self.context));
-        findings
+        self.plugin.findings()
     }
 
     pub(super) async fn close(&mut self, partitions: &[TopicPartition], beside: Beside<'_>) -> Result<()> {

@@ -136,10 +136,8 @@ async fn earlier_version(
     start: &TaskStart,
     offset: Option<&OffsetMap>,
 ) -> Result<Option<String>> {
-    let notes = read_from_store(&context.environment, &start.connector)
-        .await?
-        .notes;
-    let noted = notes.and_then(|mut notes| notes.remove(VERSION_NOTE));
+    let mut stored = read_from_store(&context.environment, &start.connector).await?;
+    let noted = stored.notes.remove(VERSION_NOTE);
     let is_manual = match Origin::new(offset, noted.as_deref()) {
         Origin::Native(version) => return Ok(version.map(str::to_owned)),
         Origin::Debezium => false,
