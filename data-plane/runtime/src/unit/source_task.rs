@@ -1,9 +1,13 @@
 //! The loop of a source task: poll, process, send, and commit the offsets that Kafka has acknowledged. Runs in its own
 //! Tokio task until it is asked to stop, then waits for in-flight records and commits once more.
+//!
+//! A record passes through [`polling`], [`dispatch`], [`conversion`] and [`sending`]. Its delivery report goes to
+//! [`acknowledged`], and its offset to [`commit`]. [`exactly_once`] has a loop of its own.
 
 mod acknowledged;
 mod backlog;
 mod commit;
+mod conversion;
 mod cores;
 mod demand;
 mod dispatch;
@@ -16,17 +20,18 @@ mod parallel;
 mod polling;
 mod processing;
 mod sending;
+mod start;
 mod stopping;
 mod topics;
 mod traced;
 
-use std::convert::Infallible;
+use std::convert::{Infallible, identity};
 use std::pin::pin;
 use std::sync::Arc;
 
 use tokio::time::Instant;
 use towpath_clock::now;
-use towpath_connect::{OffsetReader, Result, SourceRecord, SourceTask, SourceTaskContext};
+use towpath_connect::{Result, SourceRecord, SourceTask};
 use towpath_kafka_api::RecordProducer;
 use towpath_plugin_catalog::NewSource;
 use towpath_types::UnitState;
@@ -34,67 +39,19 @@ use tracing::{debug, info, warn};
 
 use self::acknowledged::Acknowledged;
 use self::commit::Committer;
-use self::following::Following;
 use self::offsets::SourceOffsets;
 use self::parallel::Helpers;
 use self::polling::{MAX_POLL_WAIT, Polling};
 use self::processing::Processing;
 use self::sending::Sending;
+use self::start::Prepared;
 use self::topics::TaskTopics;
 use self::traced::SourceTraces;
 use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
-use super::task_start::{Activity, TaskStart, start_step};
+use super::task_start::Activity;
 use crate::diagnostics::{FINDINGS_INTERVAL, UnitHistory};
 use crate::limits::Throttle;
-use crate::resources::note_slot;
-use crate::topic_logs::TaskTopicLogs;
-
-fn topic_logs(context: &UnitContext, start: &TaskStart) -> Arc<TaskTopicLogs> {
-    let clients = Arc::clone(&context.environment.clients);
-    let logs = TaskTopicLogs::new(clients, Arc::clone(&start.connector), start.number);
-    let logs = logs.with_overrides(&start.config);
-    Arc::new(logs.with_tenant(context.environment.tenant.clone()))
-}
-
-fn current_run(context: &UnitContext) -> impl Fn() -> Option<u64> + Send + Sync + use<> {
-    // Hold the history weakly, because a plugin may keep its context after it stops, and a unit is reported for as long
-    // as its history exists.
-    let history = Arc::downgrade(&context.history);
-    move || history.upgrade()?.catch_up.current_run()
-}
-
-fn task_context(
-    context: &UnitContext,
-    start: &TaskStart,
-    offsets: Arc<dyn OffsetReader>,
-) -> SourceTaskContext {
-    let mut requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, offsets)
-        .with_topic_logs(topic_logs(context, start))
-        .with_current_run(current_run(context));
-    if !context.handling.exchanges_reports {
-        return requests;
-    }
-
-    if context.environment.settings.tracks_resources {
-        note_slot(
-            &context.environment,
-            &context.spec.connector_config,
-            &start.config,
-        );
-        let log = Arc::clone(context.environment.diagnostics.resources());
-        let spec = Arc::clone(&context.spec);
-        requests = requests.with_resource_listener(move |resource| log.add(&spec.connector_config, resource));
-    }
-
-    requests.with_copy_reports(
-        context
-            .environment
-            .diagnostics
-            .copies()
-            .reports_for(&start.connector),
-    )
-}
 
 struct SourceLoop {
     context: UnitContext,
@@ -111,16 +68,12 @@ struct SourceLoop {
 }
 
 pub(super) async fn run(context: UnitContext, version: &'static str, new: NewSource) -> Result<()> {
-    let again = || run_once(&context, version, new().new_task());
+    let again = || run_once(&context, version, &new);
     run_with_restarts(&context, "source", version, || Box::pin(again())).await
 }
 
-async fn run_once(
-    context: &UnitContext,
-    version: &'static str,
-    task: Box<dyn SourceTask>,
-) -> Result<(), Ended> {
-    let environment = context.environment.clone();
+async fn run_once(context: &UnitContext, version: &'static str, new: &NewSource) -> Result<(), Ended> {
+    let environment = &context.environment;
 
     // An earlier attempt may have left uncommitted offsets. Commit them before the task reads its offsets.
     let committed = context.retained.commit(&*environment.offsets);
@@ -128,55 +81,36 @@ async fn run_once(
         return Ok(());
     }
 
-    let mut start = Arc::new(TaskStart::new(context)?);
-    let prepared = start_step(Processing::prepare(context, &start), &context.stop).await?;
-    let Some(mut processing) = prepared else {
+    let Some(prepared) = Prepared::new(context).await? else {
         return Ok(());
     };
-    let mut task = processing.linked_task().unwrap_or(task);
 
-    let mut topics = TaskTopics::new(context, &start)?;
-    if !topics.create_copy_topic(context).await? {
-        return Ok(());
-    }
+    let owner = prepared.start.owner("producer.override.");
     let producer = environment
         .clients
-        .producer(&start.owner("producer.override."))
+        .producer(&owner)
         .await
         .map_err(super::client_error)?;
+    let offsets = Arc::new(SourceOffsets::new(context, &prepared.start));
 
-    let offsets = Arc::new(SourceOffsets::new(context, &start));
-    let guarded = format_guard::apply(context, &mut start, &mut processing, Arc::clone(&offsets) as _);
-    let Some(reader) = start_step(guarded, &context.stop).await? else {
+    let starting = prepared.start_plugin(context, new, Arc::clone(&offsets) as _, identity);
+    let Some(started) = starting.await? else {
         return Ok(());
     };
 
-    let requests = task_context(context, &start, reader);
-    let started = start_step(task.start(requests.clone(), &start.task_config), &context.stop);
-    if started.await?.is_none() {
-        return Ok(());
-    }
-    format_guard::remember(context, &start);
-    processing.begin(&*task);
-
-    let traces = traced::for_task(context, &start);
-    let mut acknowledged = Acknowledged::default();
-    acknowledged.following = Following::for_task(&*task);
-    let is_observed = traces.is_some() || acknowledged.following.is_some();
-    let polling = Polling::new(task, context);
-    let stopping = polling.stopping.clone();
+    let stopping = started.polling.stopping.clone();
     let mut source = SourceLoop {
-        helpers: Helpers::for_task(&*polling.task, &processing, context, &start, is_observed),
-        committer: Committer::new(context, offsets, requests, &*polling.task),
+        committer: Committer::new(context, offsets, started.task_context, &*started.polling.task),
         context: context.with_stop(stopping.deadline.clone()),
-        processing,
-        polling,
+        polling: started.polling,
+        processing: started.processing,
+        helpers: started.helpers,
+        topics: started.topics,
+        traces: started.traces,
         throttle: context.throttle(),
         activity: Activity::begin(version),
         sending: Sending::new(producer, context),
-        acknowledged,
-        topics,
-        traces,
+        acknowledged: Acknowledged::new(started.following),
     };
 
     let outcome = stopping.run(source.follow()).await;
@@ -238,7 +172,7 @@ impl SourceLoop {
             if state == UnitState::Running || self.polling.has_pending_read() {
                 if let Some(records) = self.poll().await? {
                     has_unconfirmed = self.acknowledged.following.is_some();
-                    self.dispatch_backlog(records).await?;
+                    self.dispatch(records).await?;
                 }
                 // Do not submit the batch's offset if the task is stopping, because only part of the batch may have
                 // been sent.

@@ -42,6 +42,13 @@ pub(super) struct Acknowledged {
 }
 
 impl Acknowledged {
+    pub(super) fn new(following: Option<Box<Following>>) -> Self {
+        Self {
+            following,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn take(&mut self, delivery: Delivery, outcomes: &Outcomes) {
         let Delivery { token, result } = delivery;
         let is_dead_letter = !self.dead_letters.is_empty() && self.dead_letters.remove(&token);

@@ -13,25 +13,35 @@ use super::cores::Core;
 use super::dispatch::Dispatcher;
 use super::parallel::Helpers;
 use super::polling::{MAX_POLL_WAIT, Polling};
+use super::traced::Untraced;
 
 /// How long a task polls ahead before it finishes its batches and returns to its loop.
 pub(super) const STRETCH: Duration = Duration::from_millis(250);
 
 impl SourceLoop {
-    /// Sends a batch. If conversion is keeping the task busy, also polls and sends further batches with helpers, for
-    /// about [`STRETCH`].
-    pub(super) async fn dispatch_backlog(&mut self, records: Vec<SourceRecord>) -> Result<()> {
+    /// Takes the helpers if conversion is keeping the task busy, and its limits let it work ahead.
+    pub(super) fn take_helpers(&mut self) -> Option<Box<Helpers>> {
+        let helpers = self.helpers.as_mut()?;
         let may_work_ahead = !self.throttle.is_limited() && self.sending.allows_work_ahead();
-        let Some(mut helpers) = self.helpers.take_if(|helpers| {
-            may_work_ahead && Core::are_several() && helpers.demand.wants_help(Instant::now())
-        }) else {
-            self.helpers.iter_mut().for_each(|helpers| helpers.release());
-            return self.dispatch_within_limit(records).await;
-        };
+        if may_work_ahead && Core::are_several() && helpers.demand.wants_help(Instant::now()) {
+            return self.helpers.take();
+        }
+
+        helpers.release();
+        None
+    }
+
+    /// Sends a batch, then polls and sends further batches for about [`STRETCH`].
+    pub(super) async fn copy_backlog(
+        &mut self,
+        mut helpers: Box<Helpers>,
+        records: Vec<SourceRecord>,
+    ) -> Result<()> {
         let _core = Core::occupy();
         helpers.push(records, self.polling.offset.take());
+
         let (polling, mut dispatcher) = self.split();
-        let copied = Box::pin(copy(polling, &mut dispatcher, &mut helpers)).await;
+        let copied = copy(polling, &mut dispatcher, &mut helpers).await;
         self.helpers = Some(helpers);
         copied
     }
@@ -82,7 +92,8 @@ async fn send_next(dispatcher: &mut Dispatcher<'_>, helpers: &mut Helpers) -> Re
     let Some((attempts, offset)) = helpers.next(dispatcher.processing).await? else {
         return Ok(false);
     };
-    if !dispatcher.dispatch_attempts(attempts).await? {
+    let sent = dispatcher.convert_and_send(attempts, &mut Untraced).await?;
+    if sent.is_none() {
         // Invariant 1: no later record or offset may follow a batch that was sent in part.
         helpers.discard();
         return Ok(false);

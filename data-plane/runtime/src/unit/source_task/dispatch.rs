@@ -1,4 +1,4 @@
-//! Takes a polled batch to the producer: processes each record, registers it with the tracker, and sends in order.
+//! Takes a polled batch to the producer: converts each record, registers it with the tracker, and sends in order.
 
 use std::time::{Duration, Instant};
 
@@ -7,9 +7,10 @@ use towpath_kafka_api::{ClientError, OutgoingRecord, RecordProducer};
 
 use super::SourceLoop;
 use super::acknowledged::Acknowledged;
+use super::conversion::{Input, Output, TaskParts, convert};
 use super::pacing::size_of_record;
 use super::polling::Polling;
-use super::processing::{Attempt, Processed, Processing, Recovered, Unprocessed};
+use super::processing::{Processed, Processing, Unprocessed};
 use super::sending::Sending;
 use super::topics::TaskTopics;
 use super::traced::{SourceTraces, TraceHooks, Untraced};
@@ -29,6 +30,34 @@ pub(super) struct Dispatcher<'l> {
 }
 
 impl SourceLoop {
+    /// Sends a polled batch, or only part of it if the task is stopping.
+    pub(super) async fn dispatch(&mut self, records: Vec<SourceRecord>) -> Result<()> {
+        match self.take_helpers() {
+            None if !self.throttle.is_limited() => self.send_now(records).await,
+            None => Box::pin(self.send_in_parts(records)).await,
+            Some(helpers) => Box::pin(self.copy_backlog(helpers, records)).await,
+        }
+    }
+
+    /// Converts records on the task's own thread and sends them, whatever the rate limit.
+    pub(super) async fn send_now(&mut self, records: Vec<SourceRecord>) -> Result<()> {
+        let count = records.len();
+        let mut dispatcher = self.dispatcher();
+
+        let Some(traces) = dispatcher.traces.take() else {
+            let converting = dispatcher.convert_and_send(records, &mut Untraced).await?;
+            if let Some(helpers) = &mut self.helpers {
+                helpers.demand.add(count, converting.unwrap_or_default());
+            }
+            return Ok(());
+        };
+
+        traces.polled();
+        let sent = dispatcher.convert_and_send(records, traces).await;
+        traces.sent(count, &*dispatcher.sending.producer);
+        sent.map(drop)
+    }
+
     pub(super) fn split(&mut self) -> (&mut Polling, Dispatcher<'_>) {
         let dispatcher = Dispatcher {
             context: &self.context,
@@ -45,167 +74,24 @@ impl SourceLoop {
     pub(super) fn dispatcher(&mut self) -> Dispatcher<'_> {
         self.split().1
     }
-
-    /// Sends a batch, or only part of it if the task is stopping.
-    pub(super) async fn dispatch(&mut self, records: Vec<SourceRecord>) -> Result<()> {
-        let count = records.len();
-        let mut dispatcher = self.dispatcher();
-
-        let Some(traces) = dispatcher.traces.take() else {
-            let converting = dispatcher.dispatch_with_hooks(records, &mut Untraced).await?;
-            if let Some(helpers) = &mut self.helpers {
-                helpers.demand.add(count, converting);
-            }
-            return Ok(());
-        };
-
-        traces.polled();
-        let dispatched = dispatcher.dispatch_with_hooks(records, traces).await;
-        traces.sent(count, &*dispatcher.sending.producer);
-        dispatched.map(drop)
-    }
 }
 
 impl Dispatcher<'_> {
-    /// Returns how long the conversions took.
-    async fn dispatch_with_hooks(
+    /// Returns how long the conversions took, or `None` if the task is stopping and has not sent all records.
+    pub(super) async fn convert_and_send(
         &mut self,
-        mut records: Vec<SourceRecord>,
+        inputs: Vec<impl Input>,
         hooks: &mut impl TraceHooks,
-    ) -> Result<Duration> {
+    ) -> Result<Option<Duration>> {
         let began = Instant::now();
-        self.topics.follow_resets(self.context);
-        self.processing.begin_batch(&mut records);
-
-        let mut outgoing = Vec::with_capacity(records.len());
-        let mut records = records.into_iter();
-        // Peeking at the record before taking it avoids a copy.
-        while let Some(next) = records.as_slice().first() {
-            let is_untraced = hooks.try_skip_tracing(next);
-            if let Some(following) = &mut self.acknowledged.following {
-                following.take_next();
-            }
-
-            let processed = if is_untraced {
-                let Some(record) = records.next() else { break };
-                self.processing.process(record)
-            } else {
-                let Some(record) = records.next() else { break };
-                hooks.process(self.processing, record)
-            };
-            match processed {
-                Ok(Some(processed)) => self.submit(processed, &mut outgoing, hooks)?,
-                Ok(None) => self.skip_record(),
-                Err(unprocessed) => {
-                    if !self.recover(unprocessed, &mut outgoing, hooks).await? {
-                        return Ok(Duration::ZERO);
-                    }
-                }
-            }
+        let mut outgoing = Vec::with_capacity(inputs.len());
+        if !convert(self, inputs, &mut outgoing, hooks).await? {
+            return Ok(None);
         }
-
         let converting = began.elapsed();
-        self.send(&outgoing).await.map(|_is_sent| converting)
-    }
 
-    /// Like [`SourceLoop::dispatch`], for a batch that has been converted. Returns whether all of it was sent.
-    pub(super) async fn dispatch_attempts(&mut self, attempts: Vec<Attempt>) -> Result<bool> {
-        self.topics.follow_resets(self.context);
-        let mut outgoing = Vec::with_capacity(attempts.len());
-        for attempt in attempts {
-            match self.processing.accept(attempt) {
-                Ok(Some(processed)) => self.submit(processed, &mut outgoing, &mut Untraced)?,
-                Ok(None) => self.skip_record(),
-                Err(unprocessed) => {
-                    if !self.recover(unprocessed, &mut outgoing, &mut Untraced).await? {
-                        return Ok(false);
-                    }
-                }
-            }
-        }
-        self.send(&outgoing).await
-    }
-
-    /// Handles a failed record. Returns false if the task is stopping.
-    async fn recover(
-        &mut self,
-        unprocessed: Box<Unprocessed>,
-        outgoing: &mut Vec<OutgoingRecord>,
-        hooks: &mut impl TraceHooks,
-    ) -> Result<bool> {
-        // Send the preceding records first, because recovering this one may take a while.
-        if !self.send(&std::mem::take(outgoing)).await? {
-            return Ok(false);
-        }
-        match self.processing.recover(unprocessed, self.context).await? {
-            Recovered::Record(processed) => self.submit(*processed, outgoing, hooks)?,
-            Recovered::Skipped => self.skip_record(),
-            Recovered::Stopped => return Ok(false),
-        }
-        Ok(true)
-    }
-
-    fn skip_record(&mut self) {
-        let tracker = &mut self.acknowledged.tracker;
-        // Track a filtered record's offset too, so that it is committed only after the preceding records.
-        if let Some((partition, offset)) = self.processing.filtered.take()
-            && let Some(token) = tracker.submit(partition.as_ref(), offset)
-        {
-            tracker.acknowledge(token);
-        }
-        if let Some(following) = &self.acknowledged.following {
-            following.mark_skipped();
-        }
-    }
-
-    #[inline]
-    fn submit(
-        &mut self,
-        processed: Processed,
-        outgoing: &mut Vec<OutgoingRecord>,
-        hooks: &mut impl TraceHooks,
-    ) -> Result<()> {
-        let Processed {
-            mut record,
-            source_partition,
-            source_offset,
-            is_dead_letter,
-            original,
-        } = processed;
-
-        record.token = self
-            .acknowledged
-            .tracker
-            .submit(source_partition.as_ref(), source_offset)
-            .ok_or_else(|| {
-                ConnectorError::external(format!(
-                    "the task has unacknowledged records of more than {MAX_QUEUES} source partitions: make it return fewer \
-                     records per poll"
-                ))
-            })?;
-
-        if let Some(following) = &mut self.acknowledged.following {
-            following.mark_sent(record.token, &record.topic);
-        }
-        if let Some(original) = original {
-            self.acknowledged.originals.insert(record.token, original);
-        }
-        if is_dead_letter {
-            self.acknowledged.dead_letters.insert(record.token);
-        } else {
-            self.topics.note(&record.topic);
-        }
-
-        if hooks.is_tracing() {
-            hooks.begin_send(
-                self.acknowledged.add_traced(record.token),
-                &mut record,
-                is_dead_letter,
-            );
-        }
-
-        outgoing.push(record);
-        Ok(())
+        let is_sent = self.send(&outgoing).await?;
+        Ok(is_sent.then_some(converting))
     }
 
     /// Writes dead letters for records that Kafka rejected. Their offsets are not committed until the dead letters are
@@ -267,5 +153,88 @@ impl Dispatcher<'_> {
             self.topics.report(self.context, outcomes.meter.delivered.get());
         }
         self.acknowledged.check()
+    }
+}
+
+impl Output for Dispatcher<'_> {
+    type Batch = Vec<OutgoingRecord>;
+    type Error = ConnectorError;
+
+    #[inline]
+    fn parts(&mut self) -> TaskParts<'_> {
+        TaskParts {
+            context: self.context,
+            processing: self.processing,
+            topics: self.topics,
+            following: self.acknowledged.following.as_deref_mut(),
+        }
+    }
+
+    #[inline]
+    fn push(
+        &mut self,
+        processed: Processed,
+        outgoing: &mut Self::Batch,
+        hooks: &mut impl TraceHooks,
+    ) -> Result<()> {
+        let Processed {
+            mut record,
+            source_partition,
+            source_offset,
+            is_dead_letter,
+            original,
+        } = processed;
+
+        record.token = self
+            .acknowledged
+            .tracker
+            .submit(source_partition.as_ref(), source_offset)
+            .ok_or_else(|| {
+                ConnectorError::external(format!(
+                    "the task has unacknowledged records of more than {MAX_QUEUES} source partitions: make it return fewer \
+                     records per poll"
+                ))
+            })?;
+
+        if let Some(following) = &mut self.acknowledged.following {
+            following.mark_sent(record.token, &record.topic);
+        }
+        if let Some(original) = original {
+            self.acknowledged.originals.insert(record.token, original);
+        }
+        if is_dead_letter {
+            self.acknowledged.dead_letters.insert(record.token);
+        } else {
+            self.topics.note(&record.topic);
+        }
+
+        if hooks.is_tracing() {
+            hooks.begin_send(
+                self.acknowledged.add_traced(record.token),
+                &mut record,
+                is_dead_letter,
+            );
+        }
+
+        outgoing.push(record);
+        Ok(())
+    }
+
+    fn skip(&mut self, _outgoing: &mut Self::Batch) {
+        let tracker = &mut self.acknowledged.tracker;
+        // Track a filtered record's offset too, so that it is committed only after the preceding records.
+        if let Some((partition, offset)) = self.processing.filtered.take()
+            && let Some(token) = tracker.submit(partition.as_ref(), offset)
+        {
+            tracker.acknowledge(token);
+        }
+        if let Some(following) = &self.acknowledged.following {
+            following.mark_skipped();
+        }
+    }
+
+    /// Sends the preceding records, so that they do not wait for the failed one.
+    async fn before_recovery(&mut self, _: &Unprocessed, outgoing: &mut Self::Batch) -> Result<bool> {
+        self.send(&std::mem::take(outgoing)).await
     }
 }

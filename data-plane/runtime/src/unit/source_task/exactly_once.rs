@@ -6,6 +6,7 @@
 mod backlog;
 mod boundary;
 mod copies;
+mod dispatch;
 mod offsets;
 mod open;
 mod pacing;
@@ -17,7 +18,7 @@ use std::time::SystemTime;
 
 use tokio_util::sync::CancellationToken;
 use towpath_clock::now;
-use towpath_connect::{ConnectorError, Result, SourceRecord, SourceTaskContext, TransactionEnd};
+use towpath_connect::{ConnectorError, Result, SourceRecord, TransactionEnd};
 use towpath_kafka_api::ClientError;
 use towpath_plugin_catalog::NewSource;
 use towpath_types::UnitState;
@@ -26,19 +27,19 @@ use tracing::{info, warn};
 use self::boundary::Boundary;
 use self::copies::Copies;
 use self::open::Opened;
-use self::transaction::{Batch, FIRST_FOLLOWED_TOKEN, Transaction};
+use self::transaction::Transaction;
 use super::following::Following;
-use super::format_guard;
 use super::parallel::Helpers;
 use super::polling::{MAX_POLL_WAIT, Polling};
-use super::processing::{Processed, Processing, Recovered, Unprocessed};
+use super::processing::Processing;
+use super::start::Prepared;
 use super::topics::TaskTopics;
-use super::traced::{self, SourceTraces, TraceHooks, Untraced};
+use super::traced::SourceTraces;
 use crate::limits::Throttle;
 use crate::tracker::Committable;
 use crate::unit::rerun::{Ended, run_with_restarts};
 use crate::unit::supervise::UnitContext;
-use crate::unit::task_start::{Activity, TaskStart, start_step};
+use crate::unit::task_start::Activity;
 
 const SOURCE: &str = "source";
 
@@ -85,68 +86,48 @@ struct ExactlyOnceLoop {
 }
 
 pub(in crate::unit) async fn run(context: UnitContext, version: &'static str, new: NewSource) -> Result<()> {
-    let again = || run_once(&context, version, Arc::clone(&new));
+    let again = || run_once(&context, version, &new);
     run_with_restarts(&context, SOURCE, version, || Box::pin(again())).await
 }
 
-async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) -> Result<(), Ended> {
-    let mut start = Arc::new(TaskStart::new(context)?);
-    let prepared = start_step(Processing::prepare(context, &start), &context.stop).await?;
-    let Some(mut processing) = prepared else {
+async fn run_once(context: &UnitContext, version: &'static str, new: &NewSource) -> Result<(), Ended> {
+    let Some(prepared) = Prepared::new(context).await? else {
         return Ok(());
     };
 
-    let topics = TaskTopics::new(context, &start)?;
-    let opened = tokio::select! {
-        opened = open::open(context, &start, version) => opened?,
+    let Opened { producer, stored } = tokio::select! {
+        opened = open::open(context, &prepared.start, version) => opened?,
         () = context.stop.cancelled() => return Ok(()),
     };
-    let Opened { producer, stored } = opened;
+    let default_interval = context.environment.settings.offset_flush_interval;
+    let boundary = Boundary::from_config(&prepared.start.config, default_interval);
 
-    let guarded = format_guard::apply(context, &mut start, &mut processing, Arc::clone(&stored) as _);
-    let Some(reader) = start_step(guarded, &context.stop).await? else {
+    let starting = prepared.start_plugin(context, new, Arc::clone(&stored) as _, |task_context| {
+        let task_context = task_context.with_exactly_once();
+        match &boundary {
+            Boundary::Connector(transactions) => task_context.with_transactions(transactions.clone()),
+            Boundary::Poll | Boundary::Interval { .. } => task_context,
+        }
+    });
+    let Some(started) = starting.await? else {
         return Ok(());
     };
 
-    let boundary = Boundary::from_config(&start.config, context.environment.settings.offset_flush_interval);
-    let mut requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, reader)
-        .with_topic_logs(super::topic_logs(context, &start))
-        .with_current_run(super::current_run(context))
-        .with_exactly_once();
-    if let Boundary::Connector(transactions) = &boundary {
-        requests = requests.with_transactions(transactions.clone());
-    }
-
-    let mut task = processing.linked_task().unwrap_or_else(|| new().new_task());
-    if start_step(task.start(requests, &start.task_config), &context.stop)
-        .await?
-        .is_none()
-    {
-        return Ok(());
-    }
-
-    format_guard::remember(context, &start);
-    processing.begin(&*task);
-
-    let following = Following::for_task(&*task);
-    let traces = traced::for_task(context, &start);
-    let is_observed = following.is_some() || traces.is_some();
-    let polling = Polling::new(task, context);
-    let stopping = polling.stopping.clone();
+    let stopping = started.polling.stopping.clone();
     let mut source = ExactlyOnceLoop {
-        helpers: Helpers::for_task(&*polling.task, &processing, context, &start, is_observed),
-        following,
-        processing,
-        polling,
+        context: context.with_stop(stopping.deadline.clone()),
+        polling: started.polling,
+        processing: started.processing,
+        helpers: started.helpers,
+        following: started.following,
+        topics: started.topics,
+        traces: started.traces,
+        traced_count: 0,
         throttle: context.throttle(),
         activity: Activity::begin(version),
         copies: Copies::new(context, &stored),
         transaction: Transaction::new(context, producer, stored),
         boundary,
-        topics,
-        traces,
-        traced_count: 0,
-        context: context.with_stop(stopping.deadline.clone()),
     };
 
     let outcome = stopping.run(source.follow()).await;
@@ -238,7 +219,7 @@ impl ExactlyOnceLoop {
         if let Some(helpers) = self.take_helpers(records.len()) {
             return Box::pin(self.copy_backlog(helpers, (records, offset), stop)).await;
         }
-        self.dispatch_within_limit(records, stop).await?;
+        self.dispatch(records, stop).await?;
         self.transaction.end_batch(offset, stop).await;
 
         let is_due = self.boundary.is_reached() || self.polling.has_deferred_commit();
@@ -246,114 +227,6 @@ impl ExactlyOnceLoop {
             self.commit(stop).await?;
         }
         Ok(())
-    }
-
-    async fn dispatch(&mut self, records: Vec<SourceRecord>, stop: &CancellationToken) -> Result<(), Ended> {
-        let Some(mut traces) = self.traces.take() else {
-            return self.dispatch_with_hooks(records, stop, &mut Untraced).await;
-        };
-        traces.polled();
-        let count = records.len();
-        let dispatched = self.dispatch_with_hooks(records, stop, &mut traces).await;
-        traces.sent(count, self.transaction.producer());
-        self.traces = Some(traces);
-        dispatched
-    }
-
-    /// Sends a batch. Waiting for producer buffer space provides backpressure.
-    async fn dispatch_with_hooks(
-        &mut self,
-        mut records: Vec<SourceRecord>,
-        stop: &CancellationToken,
-        hooks: &mut impl TraceHooks,
-    ) -> Result<(), Ended> {
-        self.topics.follow_resets(&self.context);
-        self.processing.begin_batch(&mut records);
-
-        let mut batch = Batch::default();
-        for record in records {
-            if let Some(following) = &mut self.following {
-                following.take_next();
-            }
-            let processed = if hooks.try_skip_tracing(&record) {
-                self.processing.process(record)
-            } else {
-                hooks.process(&mut self.processing, record)
-            };
-            match processed {
-                Ok(Some(processed)) => self.push(processed, &mut batch, hooks),
-                Ok(None) => self.skip_record(&mut batch),
-                Err(unprocessed) => {
-                    if !self.recover(unprocessed, &mut batch, stop, hooks).await? {
-                        return Ok(());
-                    }
-                }
-            }
-        }
-
-        if !self.topics.create(&self.context).await? {
-            return Ok(());
-        }
-
-        self.throttle.charge_bytes(batch.sizes());
-        self.transaction
-            .send(batch, &self.processing.outcomes.meter, stop)
-            .await?;
-
-        // A stopping task may have sent only part of the batch.
-        if let Some(following) = self.following.as_mut().filter(|_| !stop.is_cancelled()) {
-            following.mark_batch_sent();
-        }
-        Ok(())
-    }
-
-    /// Handles a failed record. Returns false if the task is stopping. None of the batch may be sent then, so that a
-    /// partial batch is not committed. The next run reads it again.
-    async fn recover(
-        &mut self,
-        unprocessed: Box<Unprocessed>,
-        batch: &mut Batch,
-        stop: &CancellationToken,
-        hooks: &mut impl TraceHooks,
-    ) -> Result<bool, Ended> {
-        // Commit first, because an open transaction could expire while this record waits.
-        if unprocessed.may_wait() && !self.boundary.is_connector_defined() {
-            self.commit(stop).await?;
-        }
-        match self.processing.recover(unprocessed, &self.context).await? {
-            Recovered::Record(processed) => self.push(*processed, batch, hooks),
-            Recovered::Skipped => self.skip_record(batch),
-            Recovered::Stopped => return Ok(false),
-        }
-        Ok(true)
-    }
-
-    #[inline]
-    fn push(&mut self, mut processed: Processed, batch: &mut Batch, hooks: &mut impl TraceHooks) {
-        let topic = (!processed.is_dead_letter).then_some(&processed.record.topic);
-        if let Some(topic) = topic {
-            self.topics.note(topic);
-        }
-        if let Some(following) = &mut self.following {
-            processed.record.token = FIRST_FOLLOWED_TOKEN + following.ends_with_transaction(topic);
-        } else if hooks.is_tracing() {
-            self.traced_count += 1;
-            processed.record.token = FIRST_FOLLOWED_TOKEN + self.traced_count;
-        }
-        if hooks.is_tracing() {
-            let number = processed.record.token - FIRST_FOLLOWED_TOKEN;
-            hooks.begin_send(number, &mut processed.record, processed.is_dead_letter);
-        }
-        batch.push(processed);
-    }
-
-    fn skip_record(&mut self, batch: &mut Batch) {
-        if let Some(offset) = self.processing.filtered.take() {
-            batch.push_filtered(offset);
-        }
-        if let Some(following) = &mut self.following {
-            following.ends_with_transaction(None);
-        }
     }
 
     /// Sends a batch, committing or aborting at the transaction boundaries that the task requested.
@@ -370,8 +243,7 @@ impl ExactlyOnceLoop {
             let end = requests.after_record(index, || boundary::place_of(&record))?;
             part.push(record);
             if let Some(end) = end {
-                self.dispatch_within_limit(std::mem::take(&mut part), stop)
-                    .await?;
+                self.dispatch(std::mem::take(&mut part), stop).await?;
                 self.transaction
                     .end_batch(offset.take_if(|_| index + 1 == count), stop)
                     .await;
@@ -379,7 +251,7 @@ impl ExactlyOnceLoop {
             }
         }
 
-        self.dispatch_within_limit(part, stop).await?;
+        self.dispatch(part, stop).await?;
         self.transaction.end_batch(offset, stop).await;
         match requests.after_batch()? {
             Some(end) => self.end(end, stop).await,

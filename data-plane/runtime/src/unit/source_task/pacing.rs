@@ -76,13 +76,11 @@ pub(super) fn size_of_record(record: &OutgoingRecord) -> usize {
 }
 
 impl SourceLoop {
-    pub(super) async fn dispatch_within_limit(&mut self, records: Vec<SourceRecord>) -> Result<()> {
-        if !self.throttle.is_limited() {
-            return self.dispatch(records).await;
-        }
+    pub(super) async fn send_in_parts(&mut self, records: Vec<SourceRecord>) -> Result<()> {
         let mut parts = Parts::new(records);
         self.polling.has_unsent = true;
-        Box::pin(self.dispatch_in_parts(&mut parts)).await?;
+        self.send_parts(&mut parts).await?;
+
         self.polling.has_unsent = parts.remaining() > 0;
         if self.polling.has_deferred_commit() && !self.context.stop.is_cancelled() {
             self.polling.notify_committed(&[]).await;
@@ -90,18 +88,18 @@ impl SourceLoop {
         Ok(())
     }
 
-    async fn dispatch_in_parts(&mut self, parts: &mut Parts) -> Result<()> {
+    async fn send_parts(&mut self, parts: &mut Parts) -> Result<()> {
         let stop = self.context.stop.clone();
         loop {
             let state = self.housekeep().await?;
             if self.polling.stopping.request.is_cancelled() {
                 // Exceeding the limit once is better than losing records: not every source can read them again.
-                return self.dispatch(parts.take(usize::MAX)).await;
+                return self.send_now(parts.take(usize::MAX)).await;
             }
             if state != UnitState::Running {
                 self.wait_while_paused().await;
             } else if let Some(count) = self.throttle.take_records(parts.remaining()) {
-                self.dispatch(parts.take(count)).await?;
+                self.send_now(parts.take(count)).await?;
                 // Invariant 1: a stopping task may have sent only some of this part, so no later record may follow.
                 if parts.remaining() == 0 || stop.is_cancelled() {
                     return Ok(());

@@ -9,7 +9,6 @@ use tokio_util::sync::CancellationToken;
 use towpath_connect::SourceRecord;
 
 use super::boundary::Boundary;
-use super::transaction::Batch;
 use super::{Ended, ExactlyOnceLoop};
 use crate::tracker::Committable;
 use crate::unit::source_task::backlog::STRETCH;
@@ -60,7 +59,7 @@ impl ExactlyOnceLoop {
 
         loop {
             let polls_ahead = attempts.len() >= LEAST_RECORDS && Instant::now() < until;
-            let Some(batch) = self.collect(attempts, stop).await? else {
+            let Some(batch) = self.collect(attempts, &mut Untraced).await? else {
                 return Ok(());
             };
 
@@ -95,27 +94,5 @@ impl ExactlyOnceLoop {
                 }
             }
         }
-    }
-
-    /// Handles the failed records of a converted batch, and creates its topics. Returns `None` if the task is stopping.
-    async fn collect(
-        &mut self,
-        attempts: Vec<Attempt>,
-        stop: &CancellationToken,
-    ) -> Result<Option<Batch>, Ended> {
-        self.topics.follow_resets(&self.context);
-        let mut batch = Batch::default();
-        for attempt in attempts {
-            match self.processing.accept(attempt) {
-                Ok(Some(processed)) => self.push(processed, &mut batch, &mut Untraced),
-                Ok(None) => self.skip_record(&mut batch),
-                Err(unprocessed) => {
-                    if !self.recover(unprocessed, &mut batch, stop, &mut Untraced).await? {
-                        return Ok(None);
-                    }
-                }
-            }
-        }
-        Ok(self.topics.create(&self.context).await?.then_some(batch))
     }
 }

@@ -18,18 +18,12 @@ use crate::unit::task_start::Activity;
 const MIN_WAIT: Duration = Duration::from_millis(100);
 
 impl ExactlyOnceLoop {
-    pub(super) async fn dispatch_within_limit(
+    pub(super) async fn send_in_parts(
         &mut self,
         records: Vec<SourceRecord>,
         stop: &CancellationToken,
     ) -> Result<(), Ended> {
-        if !self.throttle.is_limited() {
-            return self.dispatch(records, stop).await;
-        }
-        Box::pin(self.dispatch_in_parts(Parts::new(records), stop)).await
-    }
-
-    async fn dispatch_in_parts(&mut self, mut parts: Parts, stop: &CancellationToken) -> Result<(), Ended> {
+        let mut parts = Parts::new(records);
         self.polling.has_unsent = parts.remaining() > 0;
         while parts.remaining() > 0 && !stop.is_cancelled() {
             let Some(count) = self.next_part(parts.remaining(), stop).await? else {
@@ -37,7 +31,7 @@ impl ExactlyOnceLoop {
             };
             let part = parts.take_resumable(count);
             self.throttle.charge_records(part.len() - count);
-            self.dispatch(part, stop).await?;
+            self.send_now(part, stop).await?;
             self.polling.has_unsent = parts.remaining() > 0;
             if parts.remaining() > 0 && !stop.is_cancelled() && self.boundary.is_reached() {
                 self.commit(stop).await?;
