@@ -7,8 +7,8 @@ mod error_log;
 mod findings;
 mod gap_queue;
 mod gaps;
-mod history;
 mod lifecycle;
+mod monitor;
 mod progress;
 mod readiness;
 mod requests;
@@ -33,7 +33,7 @@ pub(crate) use self::findings::FINDINGS_INTERVAL;
 pub use self::findings::{UnitFinding, UnitFindings};
 pub use self::gap_queue::{GapGroup, GapQueue, GapReport};
 pub(crate) use self::gaps::Listing;
-pub use self::history::UnitHistory;
+pub use self::monitor::UnitMonitor;
 pub(crate) use self::progress::{NO_PROGRESS_AFTER, NoProgress};
 pub(crate) use self::readiness::SinkInput;
 pub use self::readiness::TaskReadiness;
@@ -45,11 +45,11 @@ use crate::meter::{Starts, TaskMeter};
 use crate::resources::ResourceLog;
 use crate::unit::UnitSpec;
 
-/// The histories of the connector instances and tasks on this worker.
+/// The monitors of the connector instances and tasks on this worker.
 #[derive(Debug, Default)]
 pub struct Diagnostics {
-    /// The history of each connector instance and task. A std mutex: never held across an await.
-    units: Mutex<HashMap<UnitId, Weak<UnitHistory>>>,
+    /// The monitor of each connector instance and task. A std mutex: never held across an await.
+    units: Mutex<HashMap<UnitId, Weak<UnitMonitor>>>,
     connector_starts: Arc<Starts>,
     task_starts: Arc<Starts>,
     copies: Arc<CopyExchange>,
@@ -152,32 +152,32 @@ pub enum RecordOutcome {
 impl Diagnostics {
     /// Returns the diagnostics of a connector's units on this worker, with the connector instance first.
     pub fn for_connector(&self, connector: &ConnectorName) -> Vec<UnitDiagnostics> {
-        let histories = self.histories(connector);
-        let mut found: Vec<_> = histories.iter().map(|history| history.snapshot()).collect();
+        let monitors = self.monitors(connector);
+        let mut found: Vec<_> = monitors.iter().map(|monitor| monitor.snapshot()).collect();
         found.sort_by_key(|unit| unit.unit.task_number());
         found
     }
 
     /// Returns the activity of all units on this worker, in no particular order.
     pub fn activities(&self) -> Vec<UnitActivity> {
-        let histories: Vec<_> = self.lock().values().filter_map(Weak::upgrade).collect();
-        histories.iter().map(|history| history.activity()).collect()
+        let monitors: Vec<_> = self.lock().values().filter_map(Weak::upgrade).collect();
+        monitors.iter().map(|monitor| monitor.activity()).collect()
     }
 
     /// Asks the instance of a connector for this many tasks. Returns `false` if that run is not on this worker.
     pub fn request_tasks(&self, connector: &ConnectorName, epoch: Epoch, tasks: u32) -> bool {
         let instance = UnitId::Connector(connector.clone());
-        let history = self.lock().get(&instance).and_then(Weak::upgrade);
-        let history = history.filter(|history| history.epoch() == Some(epoch));
-        history
-            .map(|history| history.requested_tasks.send_replace(Some(tasks)))
+        let monitor = self.lock().get(&instance).and_then(Weak::upgrade);
+        let monitor = monitor.filter(|monitor| monitor.epoch() == Some(epoch));
+        monitor
+            .map(|monitor| monitor.requested_tasks.send_replace(Some(tasks)))
             .is_some()
     }
 
     /// Records that the lease has expired, and that other workers may run the current units after `end`.
     pub fn mark_lease_lost(&self, end: Instant) {
-        for history in self.lock().values().filter_map(Weak::upgrade) {
-            history.mark_lease_lost(end);
+        for monitor in self.lock().values().filter_map(Weak::upgrade) {
+            monitor.mark_lease_lost(end);
         }
     }
 
@@ -208,13 +208,13 @@ impl Diagnostics {
         &self.task_starts
     }
 
-    /// Creates and registers the history of a starting unit.
-    pub(crate) fn begin(&self, unit: &UnitId) -> Arc<UnitHistory> {
+    /// Creates and registers the monitor of a starting unit.
+    pub(crate) fn begin(&self, unit: &UnitId) -> Arc<UnitMonitor> {
         let starts = match unit {
             UnitId::Connector(_) => &self.connector_starts,
             UnitId::Task(..) => &self.task_starts,
         };
-        let history = Arc::new(UnitHistory::new(
+        let monitor = Arc::new(UnitMonitor::new(
             unit,
             Arc::clone(starts),
             Arc::clone(&self.gap_queue),
@@ -222,19 +222,19 @@ impl Diagnostics {
 
         let mut units = self.lock();
         units.retain(|_, known| known.strong_count() > 0);
-        units.insert(unit.clone(), Arc::downgrade(&history));
-        history
+        units.insert(unit.clone(), Arc::downgrade(&monitor));
+        monitor
     }
 
-    fn histories(&self, connector: &ConnectorName) -> Vec<Arc<UnitHistory>> {
+    fn monitors(&self, connector: &ConnectorName) -> Vec<Arc<UnitMonitor>> {
         let units = self.lock();
         let own = units
             .iter()
             .filter(|(unit, _)| unit.connector_name() == connector);
-        own.filter_map(|(_, history)| history.upgrade()).collect()
+        own.filter_map(|(_, monitor)| monitor.upgrade()).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<UnitId, Weak<UnitHistory>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<UnitId, Weak<UnitMonitor>>> {
         self.units.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -253,29 +253,29 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn wait_time_accumulates_until_the_task_progresses_or_is_paused() {
-        let history = Diagnostics::default().begin(&unit("a", 0));
+        let monitor = Diagnostics::default().begin(&unit("a", 0));
         let minute = Duration::from_secs(60);
-        history.set_state(UnitState::Running);
-        history.set_waiting(&ConnectorError::retriable("down"));
+        monitor.set_state(UnitState::Running);
+        monitor.set_waiting(&ConnectorError::retriable("down"));
         tokio::time::advance(minute).await;
         // Another failed attempt continues the same wait.
-        history.set_waiting(&ConnectorError::retriable("still down"));
-        assert!(history.activity().waited >= minute);
-        history.set_state(UnitState::Paused);
-        assert_eq!(history.activity().waited, Duration::ZERO);
-        history.set_state(UnitState::Running);
-        history.clear_wait();
-        assert_eq!(history.activity().waited, Duration::ZERO);
+        monitor.set_waiting(&ConnectorError::retriable("still down"));
+        assert!(monitor.activity().waited >= minute);
+        monitor.set_state(UnitState::Paused);
+        assert_eq!(monitor.activity().waited, Duration::ZERO);
+        monitor.set_state(UnitState::Running);
+        monitor.clear_wait();
+        assert_eq!(monitor.activity().waited, Duration::ZERO);
     }
 
     #[test]
     fn error_history_keeps_the_last_100_errors_but_counts_all() {
         let diagnostics = Diagnostics::default();
-        let history = diagnostics.begin(&unit("a", 0));
+        let monitor = diagnostics.begin(&unit("a", 0));
         let _other = diagnostics.begin(&unit("b", 0));
 
         for n in 0..250 {
-            history.record_error(RecordError {
+            monitor.record_error(RecordError {
                 time: now(),
                 stage: Stage::ValueConverter,
                 class: "c".to_owned(),
@@ -296,7 +296,7 @@ mod tests {
         assert!(found[0].record_errors[99].message.starts_with("249 "));
         assert!(found[0].record_errors[99].message.len() <= MAX_MESSAGE_BYTES);
 
-        drop(history);
+        drop(monitor);
         assert!(
             diagnostics
                 .for_connector(&ConnectorName::new("a").unwrap())

@@ -237,11 +237,8 @@ fn continue_with<T>(problem: &mut Option<(Instant, T)>, latest: Option<T>) {
 impl Diagnostics {
     /// Returns the findings of each unit on this worker, in no particular order. Units without findings are included.
     pub fn findings(&self) -> Vec<UnitFindings> {
-        let histories: Vec<_> = self.lock().values().filter_map(Weak::upgrade).collect();
-        histories
-            .iter()
-            .filter_map(|history| history.findings())
-            .collect()
+        let monitors: Vec<_> = self.lock().values().filter_map(Weak::upgrade).collect();
+        monitors.iter().filter_map(|monitor| monitor.findings()).collect()
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use towpath_connect::source::SourceActivity;
 use towpath_types::{ConnectorName, Epoch};
 
-use super::{Diagnostics, UnitHistory};
+use super::{Diagnostics, UnitMonitor};
 use crate::meter::TaskMeter;
 
 /// How long a source's first poll may block before the source counts as idle. Many sources block until they have records.
@@ -173,14 +173,14 @@ impl Diagnostics {
     /// Returns the readiness of a connector's tasks on this worker. A task with unconfirmed first records is asked to
     /// commit, which flushes a sink and ends a source's transaction.
     pub fn check_readiness(&self, connector: &ConnectorName) -> Vec<TaskReadiness> {
-        let check = |history: &UnitHistory| {
+        let check = |monitor: &UnitMonitor| {
             Some(TaskReadiness {
-                task: history.unit().task_number()?.get(),
-                epoch: history.epoch()?,
-                pending: history.check_readiness(),
+                task: monitor.unit().task_number()?.get(),
+                epoch: monitor.epoch()?,
+                pending: monitor.check_readiness(),
             })
         };
-        let histories = self.histories(connector);
-        histories.iter().filter_map(|history| check(history)).collect()
+        let monitors = self.monitors(connector);
+        monitors.iter().filter_map(|monitor| check(monitor)).collect()
     }
 }

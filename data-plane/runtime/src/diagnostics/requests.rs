@@ -36,8 +36,8 @@ struct Pending {
 impl Diagnostics {
     /// Asks a connector's tasks on this worker to commit after their current poll.
     pub fn request_commit(&self, connector: &ConnectorName) {
-        for history in self.histories(connector) {
-            history.requests.request_commit();
+        for monitor in self.monitors(connector) {
+            monitor.requests.request_commit();
         }
     }
 
@@ -56,17 +56,17 @@ impl Diagnostics {
         connector: &ConnectorName,
         repair: Repair,
     ) -> Result<oneshot::Receiver<Result<()>>> {
-        let histories = self.histories(connector).into_iter();
-        let history = histories
-            .filter(|history| history.unit().task_number().is_some())
-            .min_by_key(|history| history.unit().task_number())
+        let monitors = self.monitors(connector).into_iter();
+        let monitor = monitors
+            .filter(|monitor| monitor.unit().task_number().is_some())
+            .min_by_key(|monitor| monitor.unit().task_number())
             .ok_or_else(|| not_running(UnitState::Unassigned))?;
-        let state = history.unit_state();
+        let state = monitor.unit_state();
         if state != UnitState::Running {
             return Err(not_running(state));
         }
 
-        let mut pending = history.requests.lock();
+        let mut pending = monitor.requests.lock();
         pending.repairs.retain(|(_, answer)| !answer.is_closed());
         if pending.repairs.len() >= MAX_REPAIRS {
             return Err(ConnectorError::retriable(
@@ -76,7 +76,7 @@ impl Diagnostics {
 
         let (answer, outcome) = oneshot::channel();
         pending.repairs.push((repair, answer));
-        history.requests.arrived.notify_one();
+        monitor.requests.arrived.notify_one();
         Ok(outcome)
     }
 }

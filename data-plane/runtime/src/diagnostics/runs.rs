@@ -27,9 +27,9 @@ pub struct RunProgress {
 impl Diagnostics {
     /// Returns the progress of a connector's units on this worker, and makes its tasks work toward the goal.
     pub fn check_run(&self, connector: &ConnectorName, goal: RunGoal) -> Vec<RunProgress> {
-        self.histories(connector)
+        self.monitors(connector)
             .iter()
-            .filter_map(|history| history.check_run(goal))
+            .filter_map(|monitor| monitor.check_run(goal))
             .collect()
     }
 }

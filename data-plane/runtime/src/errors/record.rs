@@ -1,4 +1,4 @@
-//! Reports records that could not be processed: in the log, in the task's history, and as the task's failure. A record
+//! Reports records that could not be processed: in the log, in the task's monitor, and as the task's failure. A record
 //! is identified by its position, never by its key or value.
 
 use std::fmt;
@@ -12,7 +12,7 @@ use towpath_plugin_catalog::stages::Stage;
 use tracing::error;
 
 use super::is_interrupted;
-use crate::diagnostics::{RecordError, RecordOutcome, RecordSource, UnitHistory};
+use crate::diagnostics::{RecordError, RecordOutcome, RecordSource, UnitMonitor};
 use crate::pipeline::ErrorPolicy;
 
 /// A record that could not be processed.
@@ -191,25 +191,25 @@ pub(crate) struct RecordReporter {
     logs_details: bool,
     /// Whether an error has been logged. The first error is always logged, so that records are never dropped silently.
     has_logged: AtomicBool,
-    history: Arc<UnitHistory>,
+    monitor: Arc<UnitMonitor>,
 }
 
 impl RecordReporter {
-    pub(crate) fn new(policy: &ErrorPolicy, history: Arc<UnitHistory>) -> Self {
+    pub(crate) fn new(policy: &ErrorPolicy, monitor: Arc<UnitMonitor>) -> Self {
         Self {
             logs_each: policy.log,
             logs_details: policy.log_details,
             has_logged: AtomicBool::new(false),
-            history,
+            monitor,
         }
     }
 
     pub(crate) fn report(&self, failure: &RecordFailure<'_>, outcome: RecordOutcome) {
         if !self.has_logged.swap(true, Ordering::Relaxed) || self.logs_each {
-            self.history.meter.errors_logged.add(1);
+            self.monitor.meter.errors_logged.add(1);
             self.log(failure, outcome);
         }
-        self.history.record_error(RecordError {
+        self.monitor.record_error(RecordError {
             time: now(),
             stage: failure.stage,
             class: failure.class.to_owned(),

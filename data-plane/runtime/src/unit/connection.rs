@@ -5,7 +5,7 @@ use std::time::Duration;
 use towpath_connect::{ConnectorError, Result};
 use towpath_kafka_api::ConnectionFailure;
 
-use crate::diagnostics::UnitHistory;
+use crate::diagnostics::UnitMonitor;
 
 /// An authentication or authorization error must last this long to fail the task, because a starting broker can cause
 /// one briefly.
@@ -32,14 +32,14 @@ impl Connection {
         &mut self,
         failure: Option<ConnectionFailure>,
         stall: Option<String>,
-        history: &UnitHistory,
+        monitor: &UnitMonitor,
     ) -> Result<()> {
         let needs_action =
             |failure: &&ConnectionFailure| failure.needs_user_action && failure.since.elapsed() >= FAIL_AFTER;
         if let Some(failure) = failure.as_ref().filter(needs_action) {
             return Err(ConnectorError::config(no_connection(failure)));
         }
-        self.report(failure.as_ref(), stall, history);
+        self.report(failure.as_ref(), stall, monitor);
         Ok(())
     }
 
@@ -49,13 +49,13 @@ impl Connection {
         &mut self,
         failure: Option<&ConnectionFailure>,
         stall: Option<String>,
-        history: &UnitHistory,
+        monitor: &UnitMonitor,
     ) {
         let problem = stall.or_else(|| failure.map(no_connection));
         let was_blocked = std::mem::replace(&mut self.is_blocked, problem.is_some());
         match problem {
-            Some(what) => history.set_waiting(&ConnectorError::retriable(what)),
-            None if was_blocked => history.clear_wait(),
+            Some(what) => monitor.set_waiting(&ConnectorError::retriable(what)),
+            None if was_blocked => monitor.clear_wait(),
             None => {}
         }
     }

@@ -20,7 +20,7 @@ use self::offsets::ConnectorOffsets;
 use super::TaskConfigsReport;
 use super::supervise::UnitContext;
 use super::task_start::StartRetry;
-use crate::diagnostics::UnitHistory;
+use crate::diagnostics::UnitMonitor;
 use crate::errors::{is_interrupted, should_retry_start};
 use crate::topic_creation::TopicCreation;
 
@@ -35,9 +35,9 @@ struct RaisedEvents {
     wake: Notify,
     /// The events that the loop has not handled yet. A std mutex: never held across an await.
     state: Mutex<PendingEvents>,
-    /// The history that receives the instance's findings. It is unset while the instance is stopped, so that late
+    /// The monitor that receives the instance's findings. It is unset while the instance is stopped, so that late
     /// findings from the instance's threads are ignored.
-    history: Mutex<Weak<UnitHistory>>,
+    monitor: Mutex<Weak<UnitMonitor>>,
 }
 
 #[derive(Default)]
@@ -47,8 +47,8 @@ struct PendingEvents {
 }
 
 impl RaisedEvents {
-    fn history(&self) -> MutexGuard<'_, Weak<UnitHistory>> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    fn monitor(&self) -> MutexGuard<'_, Weak<UnitMonitor>> {
+        self.monitor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn take(&self) -> PendingEvents {
@@ -75,8 +75,8 @@ impl ConnectorEvents for RaisedEvents {
     }
 
     fn report_findings(&self, findings: Vec<Finding>) {
-        if let Some(history) = self.history().upgrade() {
-            history.set_plugin_findings(findings);
+        if let Some(monitor) = self.monitor().upgrade() {
+            monitor.set_plugin_findings(findings);
         }
     }
 }
@@ -127,7 +127,7 @@ pub(super) async fn run(context: UnitContext, plugin: InstalledPlugin) -> Result
 impl ConnectorUnit {
     /// Keeps the instance in its target state until the unit is stopped.
     async fn follow(&mut self) -> Result<()> {
-        let mut requested_tasks = self.context.history.requested_tasks.subscribe();
+        let mut requested_tasks = self.context.monitor.requested_tasks.subscribe();
         while !self.context.stop.is_cancelled() {
             let target = *self.context.target.borrow_and_update();
             let retry = match self.move_to_state(target).await? {
@@ -208,7 +208,7 @@ impl ConnectorUnit {
         }
 
         let name = self.context.spec.unit.connector_name().as_str();
-        *self.raised.history() = Arc::downgrade(&self.context.history);
+        *self.raised.monitor() = Arc::downgrade(&self.context.monitor);
         let events: Arc<dyn ConnectorEvents> = Arc::clone(&self.raised) as _;
         let mut context = ConnectorContext::new(name, events);
         if matches!(self.instance, ConnectorInstance::Source(_)) {
@@ -231,7 +231,7 @@ impl ConnectorUnit {
                 self.started = true;
                 self.tasks_due = true;
                 self.start_retry.reset();
-                self.context.history.clear_wait();
+                self.context.monitor.clear_wait();
                 info!("connector started");
                 return Ok(None);
             }
@@ -248,9 +248,9 @@ impl ConnectorUnit {
     }
 
     async fn stop_instance(&mut self) {
-        *self.raised.history() = Weak::new();
-        self.context.history.set_plugin_findings(Vec::new());
-        self.context.history.clear_retried_error();
+        *self.raised.monitor() = Weak::new();
+        self.context.monitor.set_plugin_findings(Vec::new());
+        self.context.monitor.clear_retried_error();
         self.instance.stop().await;
     }
 
@@ -271,7 +271,7 @@ impl ConnectorUnit {
             .get("tasks.max")
             .and_then(|text| text.trim().parse::<usize>().ok())
             .unwrap_or(1);
-        let autoscaled = (*self.context.history.requested_tasks.borrow()).or(self.context.spec.task_count);
+        let autoscaled = (*self.context.monitor.requested_tasks.borrow()).or(self.context.spec.task_count);
         let wanted = autoscaled.map_or(max, |tasks| max.min(tasks as usize));
 
         let question = self.instance.task_configs(wanted);
@@ -283,7 +283,7 @@ impl ConnectorUnit {
             Ok(configs) => configs,
             Err(error) => {
                 let failure = "the connector cannot generate its task configurations";
-                self.context.history.set_retried_error(failure, &error);
+                self.context.monitor.set_retried_error(failure, &error);
                 let wait = self.backoff.next_wait();
                 let chain = towpath_connect::error::Chain(&error);
                 warn!(error = %chain, retry_ms = wait.as_millis(), "the connector failed to generate its task configurations; retrying");
@@ -291,7 +291,7 @@ impl ConnectorUnit {
             }
         };
 
-        self.context.history.clear_retried_error();
+        self.context.monitor.clear_retried_error();
         self.backoff.reset();
         self.tasks_due = false;
         self.check_count(configs.len(), max)?;

@@ -51,7 +51,7 @@ pub(super) async fn run_with_restarts<'a>(
 
     loop {
         let began = tokio::time::Instant::now();
-        let commits = context.history.meter.commits.get();
+        let commits = context.monitor.meter.commits.get();
         let cause = match run_once().await {
             Ok(()) => return Ok(()),
             Err(Ended::NotStarted(_)) if stop.is_cancelled() => return Ok(()),
@@ -66,12 +66,12 @@ pub(super) async fn run_with_restarts<'a>(
             }
             Err(Ended::Failed(error)) if is_interrupted(&error) => {
                 // Reset the backoff if the task committed or ran for a while, so that only a crash loop increases it.
-                if context.history.meter.commits.get() > commits || began.elapsed() > MAX_RESTART {
+                if context.monitor.meter.commits.get() > commits || began.elapsed() > MAX_RESTART {
                     start.reset();
                 }
                 let wait = start.after_interruption(&error, context);
                 tokio::select! { () = tokio::time::sleep(wait) => {}, () = stop.cancelled() => return Ok(()) }
-                context.history.clear_wait();
+                context.monitor.clear_wait();
                 continue;
             }
             Err(Ended::Failed(error)) => return Err(error),
@@ -90,7 +90,7 @@ pub(super) async fn run_with_restarts<'a>(
         }
         tokio::select! { () = tokio::time::sleep(backoff.next_wait()) => {}, () = stop.cancelled() => return Ok(()) }
         // Clear the wait state that the previous run's clients set, because the new clients would not clear it.
-        context.history.clear_wait();
+        context.monitor.clear_wait();
     }
 }
 

@@ -182,7 +182,7 @@ impl SinkLoop {
         if let Some(group) = self.consumer.group() {
             self.task.requests.set_consumer_group(group);
         }
-        self.context.history.catch_up.set_checking_losses(true);
+        self.context.monitor.catch_up.set_checking_losses(true);
 
         let stop = self.context.stop.clone();
         while !stop.is_cancelled() {
@@ -216,7 +216,7 @@ impl SinkLoop {
         self.apply_requests().await?;
 
         self.consumer.report_status(
-            &self.context.history,
+            &self.context.monitor,
             self.side_output.stall(),
             self.batch.waiting_records(),
         )?;
@@ -233,13 +233,13 @@ impl SinkLoop {
 
     /// Reports lost records and readiness on every call, and the other findings periodically.
     fn check_health(&mut self) {
-        let history = &self.context.history;
+        let monitor = &self.context.monitor;
         self.notes.collect_losses(&mut self.consumer);
-        self.health.report_input(&mut self.consumer, history);
+        self.health.report_input(&mut self.consumer, monitor);
 
         let now = Instant::now();
         let is_checking = self.health.awaits_loss_checks(now) || self.consumer.may_have_lost_records();
-        history.catch_up.set_checking_losses(is_checking);
+        monitor.catch_up.set_checking_losses(is_checking);
 
         if self.health.take_due(now) {
             self.notes.collect_plugin_findings(&self.task);
@@ -296,8 +296,8 @@ impl SinkLoop {
     async fn apply_requests(&mut self) -> Result<()> {
         let mut requests = self.task.requests.take_requests();
         self.take_reported().await?;
-        let history = &self.context.history;
-        if requests.commit || history.catch_up.take_sink_commit_request() || history.requests.take_commit() {
+        let monitor = &self.context.monitor;
+        if requests.commit || monitor.catch_up.take_sink_commit_request() || monitor.requests.take_commit() {
             self.commit_due_at = Instant::now();
         }
         let sought = std::mem::take(&mut requests.seek);
@@ -349,7 +349,7 @@ impl SinkLoop {
             State::Waiting { retry_at } => retry_at.min(self.commit_due_at),
             State::Idle | State::HasBatch => self.commit_due_at,
         };
-        let max_wait = self.context.history.requests.poll_wait(MAX_POLL_WAIT);
+        let max_wait = self.context.monitor.requests.poll_wait(MAX_POLL_WAIT);
         let wait = max_wait.min(due_at.saturating_duration_since(Instant::now()));
 
         // A throttled task keeps polling without taking records, so that it stays in its group.
@@ -510,7 +510,7 @@ impl SinkLoop {
 
             let error = match fetched {
                 Ok(offsets) => {
-                    self.context.history.clear_retried_error();
+                    self.context.monitor.clear_retried_error();
                     return Ok(Some(offsets));
                 }
                 Err(ClientError::Retriable(error)) => error,
@@ -525,7 +525,7 @@ impl SinkLoop {
             }
             let failure = "the task cannot read its committed offsets";
             self.context
-                .history
+                .monitor
                 .set_retried_error(failure, &ConnectorError::retriable(error));
 
             tokio::select! {
@@ -571,7 +571,7 @@ impl SinkLoop {
         if self.consumer.assignment.count() == partitions.len() {
             // Clear the flush error now. A task without partitions does not commit, so no later `pre_commit` would
             // clear it.
-            self.context.history.set_flush_error(None);
+            self.context.monitor.set_flush_error(None);
         }
         if let Some(traces) = &mut self.traces {
             traces.abandon(partitions);
@@ -588,7 +588,7 @@ impl SinkLoop {
     /// that restarts do not deliver them again.
     async fn finish(&mut self, has_failed: bool) {
         let partitions = self.consumer.assignment.partitions();
-        let meter = Arc::clone(&self.context.history.meter);
+        let meter = Arc::clone(&self.context.monitor.meter);
         meter.set_partitions(0);
         meter.set_lag(None);
 

@@ -50,7 +50,7 @@ use self::traced::SourceTraces;
 use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
 use super::task_start::Activity;
-use crate::diagnostics::{FINDINGS_INTERVAL, UnitHistory};
+use crate::diagnostics::{FINDINGS_INTERVAL, UnitMonitor};
 use crate::limits::Throttle;
 
 struct SourceLoop {
@@ -145,16 +145,16 @@ impl Drop for SourceLoop {
         self.committer.retain(&mut acknowledged.tracker);
 
         if let Some(at) = self.sending.last_write() {
-            self.context.history.check_last_write(at);
+            self.context.monitor.check_last_write(at);
         }
     }
 }
 
 /// Refreshes a task's findings while the task is not being polled, because they can still change. For example, a paused
 /// CDC task makes its database retain more and more log.
-async fn refresh_findings(task: &mut dyn SourceTask, history: &UnitHistory) -> Infallible {
+async fn refresh_findings(task: &mut dyn SourceTask, monitor: &UnitMonitor) -> Infallible {
     loop {
-        history.set_plugin_findings(task.findings());
+        monitor.set_plugin_findings(task.findings());
         tokio::time::sleep(FINDINGS_INTERVAL).await;
     }
 }
@@ -166,7 +166,7 @@ impl SourceLoop {
         while !self.polling.should_stop() {
             let state = self.housekeep().await?;
             if let Some(pending) = self.acknowledged.tracker.unsettled() {
-                self.context.history.meter.settle(pending as u64);
+                self.context.monitor.meter.settle(pending as u64);
             }
 
             if state == UnitState::Running || self.polling.has_pending_read() {
@@ -195,7 +195,7 @@ impl SourceLoop {
     async fn housekeep(&mut self) -> Result<UnitState> {
         let state = self.polling.state(Activity::wanted(&mut self.context));
         self.activity.report(state, &self.context);
-        let requests = &self.context.history.requests;
+        let requests = &self.context.monitor.requests;
         requests.deliver_repairs(&mut *self.polling.task, state);
         self.sending.check_connection()?;
         self.dispatcher().settle()?;
@@ -241,15 +241,15 @@ impl SourceLoop {
             _changed = self.context.target.changed() => {}
             () = self.sending.producer.delivered(), if self.sending.in_flight() > 0 => {}
             () = tokio::time::sleep_until(next_commit) => {}
-            () = self.context.history.requests.arrival() => {}
-            never = refresh_findings(&mut *self.polling.task, &self.context.history) => match never {},
+            () = self.context.monitor.requests.arrival() => {}
+            never = refresh_findings(&mut *self.polling.task, &self.context.monitor) => match never {},
         }
     }
 
     async fn commit_if_due(&mut self) {
         let has_caught_up = self.acknowledged.tracker.in_flight() == 0
-            && self.context.history.catch_up.is_source_commit_due();
-        let is_requested = self.context.history.requests.take_commit();
+            && self.context.monitor.catch_up.is_source_commit_due();
+        let is_requested = self.context.monitor.requests.take_commit();
         if !self.polling.has_unsent {
             self.committer
                 .follow_task_request(self.acknowledged.tracker.in_flight());
@@ -259,7 +259,7 @@ impl SourceLoop {
             let is_durable = self.commit().await;
 
             if has_caught_up && is_durable {
-                self.context.history.catch_up.mark_committed();
+                self.context.monitor.catch_up.mark_committed();
             }
         }
     }
@@ -269,7 +269,7 @@ impl SourceLoop {
         self.polling.collect_findings(&self.context);
         // Wait until detected gaps are stored. A timeout is harmless, because the session still sends the gaps before
         // the offsets.
-        self.context.history.await_gaps_stored().await;
+        self.context.monitor.await_gaps_stored().await;
         let began = self.traces.as_ref().map(|_| now());
 
         let committed = self.committer.commit(&mut self.acknowledged.tracker).await;

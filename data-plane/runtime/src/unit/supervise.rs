@@ -25,7 +25,7 @@ use super::restart::Restarts;
 use super::start_trace::StartTrace;
 use super::task_start::await_resume;
 use super::{Environment, Hold, UnitReport, UnitSpec, connector, sink_task, source_task};
-use crate::diagnostics::{SkipStreak, UnitHistory};
+use crate::diagnostics::{SkipStreak, UnitMonitor};
 use crate::errors::{FailureKind, trace};
 use crate::limits::{TaskMemory, Throttle};
 use crate::offsets::RetainedOffsets;
@@ -39,7 +39,7 @@ pub(super) struct UnitContext {
     pub(super) target: watch::Receiver<TargetState>,
     pub(super) hold: watch::Receiver<Hold>,
     pub(super) stop: CancellationToken,
-    pub(super) history: Arc<UnitHistory>,
+    pub(super) monitor: Arc<UnitMonitor>,
     /// The last report. A std mutex: held briefly, never across an await.
     last_report: Arc<Mutex<Option<UnitReport>>>,
     pub(super) start_trace: Option<Arc<StartTrace>>,
@@ -55,7 +55,7 @@ impl UnitContext {
     }
 
     pub(super) fn join_memory_budget(&self) -> Option<Arc<TaskMemory>> {
-        self.environment.limits.memory.join(&self.history.meter)
+        self.environment.limits.memory.join(&self.monitor.meter)
     }
 
     pub(super) fn throttle(&self) -> Throttle {
@@ -63,7 +63,7 @@ impl UnitContext {
         Throttle::new(
             &self.environment.limits,
             connector,
-            Arc::clone(&self.history.meter),
+            Arc::clone(&self.monitor.meter),
         )
     }
 
@@ -72,7 +72,7 @@ impl UnitContext {
     }
 
     fn send_report(&self, report: UnitReport) {
-        self.history.set_state(report.state);
+        self.monitor.set_state(report.state);
         if let Some(trace) = &self.start_trace {
             trace.on_report(&report);
         }
@@ -172,7 +172,7 @@ impl Units {
             target: receiver,
             hold: hold.subscribe(),
             stop: stop.clone(),
-            history: environment.diagnostics.begin(&unit),
+            monitor: environment.diagnostics.begin(&unit),
             last_report: Arc::default(),
             start_trace: start_trace.clone(),
             secrets: Arc::default(),
@@ -180,7 +180,7 @@ impl Units {
             loses_unsent_records: Arc::default(),
         };
         let loses_unsent_records = Arc::clone(&context.loses_unsent_records);
-        context.history.set_spec(&context.spec);
+        context.monitor.set_spec(&context.spec);
 
         // The span has the ERROR level so that errors still name their unit when lower levels are filtered out.
         let span = tracing::error_span!(
@@ -315,7 +315,7 @@ async fn supervised(mut context: UnitContext) {
     let mut restarts = Restarts::from_config(&context.spec.connector_config);
     loop {
         let began = Instant::now();
-        context.history.started();
+        context.monitor.started();
         context.secrets = Arc::default();
         let failed = match run_until_reload(&context).await {
             RunEnd::Failed(failed) => failed,
@@ -327,7 +327,7 @@ async fn supervised(mut context: UnitContext) {
         };
 
         let wait = restarts.next_wait(failed.failure_kind, began.elapsed());
-        context.history.failed(&failed.trace, wait);
+        context.monitor.failed(&failed.trace, wait);
         let report = context.state(UnitState::Failed, failed.version);
         context.send_report(UnitReport {
             trace: Some(failed.trace),
@@ -353,12 +353,12 @@ enum RunEnd {
 async fn run_until_reload(context: &UnitContext) -> RunEnd {
     let this_run = context.with_stop(context.stop.child_token());
     // Take the first sample before the run is polled, because that poll may already skip records.
-    let streak = SkipStreak::new((&*context.history.meter).into());
-    let mut run = super::busy::timed(Box::pin(run_to_end(&this_run)), &context.history.meter);
+    let streak = SkipStreak::new((&*context.monitor.meter).into());
+    let mut run = super::busy::timed(Box::pin(run_to_end(&this_run)), &context.monitor.meter);
     tokio::select! {
         ended = &mut run => return ended.map_or(RunEnd::Stopped, RunEnd::Failed),
         never = report_waits(context) => match never {},
-        never = watch_skips(&context.history, streak), if context.spec.unit.task_number().is_some() => match never {},
+        never = watch_skips(&context.monitor, streak), if context.spec.unit.task_number().is_some() => match never {},
         () = context.secrets.changed(&context.environment, &context.spec.connector_config) => {}
     }
     this_run.stop.cancel();
@@ -376,12 +376,12 @@ const SHOWN_AFTER: Duration = Duration::from_secs(3);
 /// While the unit is blocked, shows the reason in its status.
 async fn report_waits(context: &UnitContext) -> Infallible {
     loop {
-        context.history.wait_begins().await;
+        context.monitor.wait_begins().await;
         let mut shown: Option<(UnitState, String)> = None;
         loop {
             tokio::time::sleep(SHOWN_AFTER).await;
 
-            let reason = context.history.wait_reason();
+            let reason = context.monitor.wait_reason();
             // Skip RESTARTING, in which state `StartRetry` already reports the reason.
             if let Some(last_report) = context.last_report()
                 && last_report.state != UnitState::Restarting
@@ -405,10 +405,10 @@ async fn report_waits(context: &UnitContext) -> Infallible {
 }
 
 /// Samples the skipped records of a task. If it skips every record, `report_waits` shows that in the status.
-async fn watch_skips(history: &UnitHistory, mut streak: SkipStreak) -> Infallible {
+async fn watch_skips(monitor: &UnitMonitor, mut streak: SkipStreak) -> Infallible {
     loop {
         tokio::time::sleep(SHOWN_AFTER).await;
-        history.sample_skips(&mut streak);
+        monitor.sample_skips(&mut streak);
     }
 }
 
@@ -487,7 +487,7 @@ async fn run(mut context: UnitContext) -> Result<(), UnitFailure> {
         .set
         .connector(&context.spec.connector_config)?;
     let version = plugin.version;
-    context.history.set_plugin(&plugin);
+    context.monitor.set_plugin(&plugin);
 
     // Do not start a paused task, as in Kafka Connect, because a plugin may begin to consume its queue in `start`.
     let is_hosted_task = plugin.is_hosted() && context.spec.unit.task_number().is_some();

@@ -161,13 +161,13 @@ impl StartRetry {
             context.report_reason(UnitState::Restarting, &trace, self.version);
             self.last_trace = Some(trace);
         }
-        context.history.set_waiting(error);
+        context.monitor.set_waiting(error);
         self.backoff.next_wait()
     }
 
-    /// Like [`Self::next_wait`], after the plugin host process died. Also adds the failure to the history.
+    /// Like [`Self::next_wait`], after the plugin host process died. Also records the failure in the monitor.
     pub(super) fn after_interruption(&mut self, error: &ConnectorError, context: &UnitContext) -> Duration {
-        context.history.failed(&trace::from_error(error), None);
+        context.monitor.failed(&trace::from_error(error), None);
         // The status has been RUNNING since the last error, so report this error even if it is the same.
         self.last_trace = None;
         self.next_wait(error, context)

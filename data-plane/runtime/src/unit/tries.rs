@@ -7,7 +7,7 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, ErrorKind, Result};
 use tracing::{info, warn};
 
-use crate::diagnostics::UnitHistory;
+use crate::diagnostics::UnitMonitor;
 use crate::errors::RecordFailure;
 use crate::pipeline::ErrorPolicy;
 
@@ -61,7 +61,7 @@ impl Tries {
         answer: Result<()>,
         failure: RecordFailure<'_>,
         policy: &ErrorPolicy,
-        history: &UnitHistory,
+        monitor: &UnitMonitor,
     ) -> Result<Duration> {
         let error = match answer {
             Ok(()) if self.answers < MAX_LOOKUPS => {
@@ -97,7 +97,7 @@ impl Tries {
             error: &error,
             ..failure
         };
-        history.set_waiting(&failure.to_wait_reason());
+        monitor.set_waiting(&failure.to_wait_reason());
         Ok(wait)
     }
 }

@@ -14,7 +14,7 @@ use super::supervise::UnitContext;
 pub(super) fn check_connector(context: &UnitContext, resolved: Option<&ConfigMap>) {
     let clients = &*context.environment.clients;
     context
-        .history
+        .monitor
         .set_warnings(warnings(context, resolved, Some(clients)));
 
     // Warnings about Kafka clients and the worker configuration are logged elsewhere.
@@ -35,7 +35,7 @@ pub(super) fn check_task(context: &UnitContext, resolved: &ConfigMap) {
         found = warnings(context, Some(resolved), None);
         found.retain(|warning| warning.kind == WarningKind::Unresolved);
     }
-    context.history.set_warnings(found);
+    context.monitor.set_warnings(found);
 }
 
 fn warnings(

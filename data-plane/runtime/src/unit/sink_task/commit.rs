@@ -163,7 +163,7 @@ impl SinkLoop {
         // Store detected losses before committing, because after a crash a loss is detected again only if no later
         // offset has been committed.
         self.collect_gaps();
-        if !self.context.history.await_gaps_stored().await {
+        if !self.context.monitor.await_gaps_stored().await {
             return Err(ConnectorError::retriable(
                 "the control plane has not stored a detected loss yet",
             ));
@@ -175,7 +175,7 @@ impl SinkLoop {
         let began = Instant::now();
         let committed = self.consumer.commit(&offsets, timeout).await;
         self.context
-            .history
+            .monitor
             .meter
             .committed(began.elapsed(), committed.is_ok());
         committed?;

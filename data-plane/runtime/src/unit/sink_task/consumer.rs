@@ -13,7 +13,7 @@ use tracing::debug;
 
 use super::assignment::Assignment;
 use super::batch::partition_of;
-use crate::diagnostics::UnitHistory;
+use crate::diagnostics::UnitMonitor;
 use crate::limits::TaskMemory;
 use crate::unit::connection::Connection;
 use crate::unit::{Hold, client_error};
@@ -129,11 +129,11 @@ impl Consumer {
     /// When retrying cannot restore the connection.
     pub(super) fn report_status(
         &mut self,
-        history: &UnitHistory,
+        monitor: &UnitMonitor,
         write_stall: Option<String>,
         waiting_records: u64,
     ) -> Result<()> {
-        let meter = &history.meter;
+        let meter = &monitor.meter;
         meter.set_partitions(self.assignment.count());
         meter.set_active(self.assignment.uncommitted());
         meter.settle(waiting_records);
@@ -142,7 +142,7 @@ impl Consumer {
         // Do not report a lag of zero while Kafka is unreachable, because the end offsets are stale.
         meter.set_lag(lag.filter(|lag| *lag > 0 || failure.is_none()));
         let stall = write_stall.or_else(|| self.client.stall());
-        self.connection.check(failure, stall, history)
+        self.connection.check(failure, stall, monitor)
     }
 
     /// Applies the task's timeout, pause and resume requests. Partitions stay paused while a batch awaits a retry.

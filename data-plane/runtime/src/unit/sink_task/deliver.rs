@@ -25,15 +25,15 @@ impl SinkLoop {
         if self.notes.collect_losses(&mut self.consumer) {
             // Wait, with a timeout, until the loss is stored. A task that stores its own offsets would otherwise move
             // past the loss, and the next task could not detect it.
-            let _is_stored = self.context.history.await_gaps_stored().await;
+            let _is_stored = self.context.monitor.await_gaps_stored().await;
         }
         let count = self.batch.begin(&mut self.consumer.assignment);
         self.throttle.charge_records(count);
         self.throttle.charge_bytes(self.batch.sizes());
-        self.context.history.meter.record_read(count, None);
+        self.context.monitor.meter.record_read(count, None);
         let consumed = self.batch.consumed().iter();
         self.context
-            .history
+            .monitor
             .meter
             .record_bytes(consumed.map(|record| [&record.key, &record.value]));
         if let Some(traces) = &mut self.traces {
@@ -51,7 +51,7 @@ impl SinkLoop {
             if failed.is_some() {
                 return self.deliver(processing, failed).await;
             }
-            self.context.history.clear_wait();
+            self.context.monitor.clear_wait();
         }
         let failed = self.batch.convert_rest(processing, self.traces.as_deref_mut());
         self.deliver(processing, failed).await
@@ -80,7 +80,7 @@ impl SinkLoop {
             ) {
                 Disposition::Retry => {
                     let reason = locate(&failed.record, &failure).to_wait_reason();
-                    self.context.history.set_waiting(&reason);
+                    self.context.monitor.set_waiting(&reason);
                     failed.reached = failure.reached.take();
                     self.batch.keep(failed);
                     return self.retry_after(wait.unwrap_or_default());
@@ -112,7 +112,7 @@ impl SinkLoop {
             && failed.tries.is_first_failure()
         {
             let reason = locate(&failed.record, &failure).to_wait_reason();
-            self.context.history.set_waiting(&reason);
+            self.context.monitor.set_waiting(&reason);
         }
 
         let stop = self.context.stop.clone();
@@ -143,8 +143,8 @@ impl SinkLoop {
         };
 
         let failure = locate(&failed.record, &failure);
-        let history = &self.context.history;
-        match failed.tries.after_lookup(answer, failure, &self.policy, history) {
+        let monitor = &self.context.monitor;
+        match failed.tries.after_lookup(answer, failure, &self.policy, monitor) {
             Ok(wait) => self.retry_after(wait),
             Err(error) => self.fail_at_record(error).await,
         }
@@ -191,7 +191,7 @@ impl SinkLoop {
 
         if self.batch.is_waiting() {
             self.collect_gaps();
-            if !self.context.history.await_gaps_stored().await {
+            if !self.context.monitor.await_gaps_stored().await {
                 return Ok(false);
             }
         }
@@ -229,12 +229,12 @@ impl SinkLoop {
         }
         let is_first_failure = !self.batch.was_rejected();
         let wait = self.next_put_delay();
-        self.context.history.meter.repeats.add(1);
+        self.context.monitor.meter.repeats.add(1);
         if is_first_failure {
             // Log once per outage, not once per attempt.
             warn!(error = %Chain(&error), "the sink cannot take records now; trying again until it can");
         }
-        self.context.history.set_waiting(&error);
+        self.context.monitor.set_waiting(&error);
         self.retry_after(wait)
     }
 
@@ -271,7 +271,7 @@ impl SinkLoop {
         let count = self.batch.records().len();
         if count > 0 {
             self.context
-                .history
+                .monitor
                 .meter
                 .record_delivered(count, Some(began.elapsed()));
         }
@@ -279,7 +279,7 @@ impl SinkLoop {
             traces.put(count, now() - began.elapsed());
         }
         self.growth.note_success(count, began.elapsed());
-        self.context.history.note_put();
+        self.context.monitor.note_put();
         if self.health.note_put() {
             self.notes.collect_plugin_findings(&self.task);
         }
@@ -289,7 +289,7 @@ impl SinkLoop {
 
         if let Some(positions) = self.batch.take_part() {
             self.consumer.assignment.record_delivered(&positions);
-            self.context.history.clear_wait();
+            self.context.monitor.clear_wait();
             self.batch.continue_now();
             return Ok(());
         }
@@ -302,7 +302,7 @@ impl SinkLoop {
         let was_waiting = self.batch.is_waiting();
         self.batch.end();
         if was_waiting {
-            self.context.history.clear_wait();
+            self.context.monitor.clear_wait();
             self.consumer.resume()?;
         }
         Ok(())

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use towpath_connect::{Finding, Severity, Topic, TopicPartition};
 
 use super::consumer::Consumer;
-use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress, SinkInput, UnitHistory};
+use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress, SinkInput, UnitMonitor};
 use crate::unit::supervise::UnitContext;
 
 /// How long a run waits for a task's first partition assignment, which is when the task checks for lost records. A
@@ -102,9 +102,9 @@ impl HealthCheck {
 
     /// Reports the state of the task's input (topics, assignment and lag), which decides its readiness until it has
     /// read a record.
-    pub(super) fn report_input(&self, consumer: &mut Consumer, history: &UnitHistory) {
+    pub(super) fn report_input(&self, consumer: &mut Consumer, monitor: &UnitMonitor) {
         let is_assigned = self.awaits_assignment_until.is_none();
-        history.note_sink_input(|| {
+        monitor.note_sink_input(|| {
             // Check for missing topics first, because a consumer does not join its group until one of its topics
             // exists.
             let lacks_all_topics = |missing: Finding| missing.severity == Severity::Failing;
@@ -141,22 +141,22 @@ impl HealthCheck {
         context: &UnitContext,
         is_batch_waiting: bool,
     ) {
-        let history = &context.history;
-        history.set_missing_topics(consumer.missing_input());
+        let monitor = &context.monitor;
+        monitor.set_missing_topics(consumer.missing_input());
 
         let has_holds = !consumer.hold().topics.is_empty();
         if consumer.is_paused_by_user || consumer.is_blocked() || is_batch_waiting || has_holds {
             self.restart_idle_period();
         }
-        let read = history.meter.read.get();
+        let read = monitor.meter.read.get();
         let lag = consumer.lag().unwrap_or(0);
         if let Some(kind) = self.observe(read, lag, consumer.assignment.is_paused_by_task()) {
-            history.note_no_progress(kind, consumer.assignment.topics());
+            monitor.note_no_progress(kind, consumer.assignment.topics());
         }
 
         let blocked = self.observe_transactions(consumer.open_transactions(), Instant::now());
         if !blocked.is_empty() && !consumer.is_paused_by_user {
-            history.note_no_progress(NoProgress::OpenTransaction, blocked);
+            monitor.note_no_progress(NoProgress::OpenTransaction, blocked);
         }
     }
 }

@@ -66,6 +66,6 @@ pub(super) fn report_loss(context: &UnitContext, requests: &SinkTaskContext, los
     let topic_id = lost.topic_id.as_deref().unwrap_or_default();
     let occurrence = format!("{topic_id} {} {}", lost.offsets.start, lost.offsets.end);
     context
-        .history
+        .monitor
         .record_gaps(finding.with_gaps(cause, [Gap::new(scope, occurrence)]));
 }

@@ -204,7 +204,7 @@ impl Notes {
         let removals = stops
             .keys()
             .map(|partition| (stop_note::key(partition), String::new()));
-        self.context.history.set_notes(removals.collect());
+        self.context.monitor.set_notes(removals.collect());
         stops
     }
 
@@ -254,7 +254,7 @@ impl Notes {
         consumer.keep_alive();
         let stored = self
             .context
-            .history
+            .monitor
             .read_notes(&*self.context.environment.offsets)
             .await;
         self.backoff.note_read(Instant::now(), stored.is_some());
@@ -312,7 +312,7 @@ impl Notes {
             }
         }
 
-        self.context.history.set_notes(changes);
+        self.context.monitor.set_notes(changes);
         self.positions.extend(
             positions
                 .iter()
@@ -336,7 +336,7 @@ impl Notes {
                 changes.insert(TopicNote::key(partition), note.to_string());
             }
         }
-        self.context.history.set_notes(changes);
+        self.context.monitor.set_notes(changes);
     }
 
     /// Reports deleted topics that match the subscription's pattern, and removes the notes of deleted and unsubscribed
@@ -384,7 +384,7 @@ impl Notes {
             changes.extend(keys.map(|key| (key, String::new())));
         }
 
-        self.context.history.set_notes(changes);
+        self.context.monitor.set_notes(changes);
     }
 
     /// Reports the losses that the consumer has found, and returns whether there were any.
@@ -414,7 +414,7 @@ impl Notes {
             }
         };
         self.context
-            .history
+            .monitor
             .set_notes(BTreeMap::from([(TopicNote::key(&lost.partition), text)]));
     }
 
@@ -422,9 +422,9 @@ impl Notes {
     /// the next task.
     pub(super) fn collect_plugin_findings(&self, task: &Task) {
         let changed = self.unread.is_empty().then(|| self.requests.take_target_notes());
-        self.context.history.set_plugin_findings(task.findings());
+        self.context.monitor.set_plugin_findings(task.findings());
         let changed = changed.into_iter().flatten();
-        self.context.history.set_notes(
+        self.context.monitor.set_notes(
             changed
                 .map(|(partition, note)| (self.plugin_key(&partition), note))
                 .collect(),
@@ -451,7 +451,7 @@ impl Notes {
         if is_wanted && timeout(LAST_CHECK_TIMEOUT, self.check_all_noted(consumer)).await == Ok(Some(true)) {
             changes.insert(SUBSCRIPTION_KEY.to_owned(), self.subscription_digest());
         }
-        self.context.history.set_notes(changes);
+        self.context.monitor.set_notes(changes);
     }
 
     /// Returns whether every known partition has a note. A task on a worker of an earlier release writes none.

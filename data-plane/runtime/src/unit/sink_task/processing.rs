@@ -49,7 +49,7 @@ impl Processing {
         Self {
             ahead: works_ahead.then(ConvertedAhead::default),
             pipeline,
-            meter: Arc::clone(&context.history.meter),
+            meter: Arc::clone(&context.monitor.meter),
             keeps_originals,
         }
     }

@@ -46,11 +46,11 @@ impl SideOutput {
     ) -> Self {
         Self {
             tolerance: policy.tolerance,
-            reporter: RecordReporter::new(policy, Arc::clone(&context.history)),
+            reporter: RecordReporter::new(policy, Arc::clone(&context.monitor)),
             dead_letters,
             writer: TopicWriter::new(context, start),
             flush_timeout: context.environment.settings.offset_flush_timeout,
-            meter: Arc::clone(&context.history.meter),
+            meter: Arc::clone(&context.monitor.meter),
             postponed: None,
             has_failed_record: false,
             needs_restart: false,

@@ -98,7 +98,7 @@ impl Task {
             if backoff.attempts() == 0 {
                 warn!(error = %Chain(&error), "the sink cannot open its partitions now; trying again until it can");
             }
-            context.history.set_waiting(&error);
+            context.monitor.set_waiting(&error);
             let pause = tokio::time::timeout(backoff.next_wait(), context.stop.cancelled());
             if attendant.attend(pause, OPENING).await.is_ok() {
                 return Ok(false);
@@ -106,7 +106,7 @@ impl Task {
         }
 
         if backoff.attempts() > 0 {
-            context.history.clear_wait();
+            context.monitor.clear_wait();
         }
         Ok(true)
     }
@@ -139,7 +139,7 @@ impl Task {
     ) -> Result<TopicPartitionOffsets> {
         let (plugin, mut attendant) = self.split(beside);
         let written = attendant.attend(plugin.pre_commit(delivered), FLUSHING).await;
-        self.context.history.set_flush_error(written.as_ref().err());
+        self.context.monitor.set_flush_error(written.as_ref().err());
         written
     }
 
@@ -195,7 +195,7 @@ impl Attendant<'_> {
         };
         if elapsed >= limit && !ordered_copy::shows_progress(context) {
             context
-                .history
+                .monitor
                 .note_no_progress(NoProgress::SlowCall(doing), consumer.assignment.topics());
         }
 

@@ -79,7 +79,7 @@ impl TopicWriter {
             deliveries: Vec::new(),
             known: HashSet::new(),
             tenant: context.environment.tenant.clone(),
-            meter: Arc::clone(&context.history.meter),
+            meter: Arc::clone(&context.monitor.meter),
         }
     }
 

@@ -50,7 +50,7 @@ impl SourceLoop {
 async fn copy(polling: &mut Polling, dispatcher: &mut Dispatcher<'_>, helpers: &mut Helpers) -> Result<()> {
     let context = dispatcher.context;
     let until = Instant::now() + STRETCH;
-    let meter = Arc::clone(&context.history.meter);
+    let meter = Arc::clone(&context.monitor.meter);
     let mut outcome = Ok(());
 
     while Instant::now() < until && !context.stop.is_cancelled() {

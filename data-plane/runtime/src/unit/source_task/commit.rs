@@ -46,12 +46,12 @@ impl Committer {
             interval: settings.offset_flush_interval,
             timeout: settings.offset_flush_timeout,
             due_at: Instant::now() + settings.offset_flush_interval,
-            meter: Arc::clone(&context.history.meter),
+            meter: Arc::clone(&context.monitor.meter),
             in_flight: Vec::new(),
             retained: context.retained.clone(),
             requests,
             requested_after: None,
-            read_at_start: commits_early.then(|| context.history.meter.read.get()),
+            read_at_start: commits_early.then(|| context.monitor.meter.read.get()),
         }
     }
 

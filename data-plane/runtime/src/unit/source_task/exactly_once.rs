@@ -146,7 +146,7 @@ impl ExactlyOnceLoop {
             self.activity.report(state, &self.context);
             self.handle_requests(state, &stop).await?;
             if !self.transaction.is_open() {
-                self.context.history.meter.settle(0);
+                self.context.monitor.meter.settle(0);
             }
             self.copies.send_if_due();
             if running || self.polling.has_pending_read() {
@@ -166,7 +166,7 @@ impl ExactlyOnceLoop {
 
     /// Handles repairs and requested commits. A transaction that the connector defines is left open.
     async fn handle_requests(&mut self, state: UnitState, stop: &CancellationToken) -> Result<(), Ended> {
-        let requests = &self.context.history.requests;
+        let requests = &self.context.monitor.requests;
         requests.deliver_repairs(&mut *self.polling.task, state);
         if !requests.take_commit() {
             return Ok(());
@@ -183,10 +183,10 @@ impl ExactlyOnceLoop {
     /// Commits at the end of a run, unless the connector defines the boundaries and has left a transaction open.
     async fn commit_if_caught_up(&mut self, stop: &CancellationToken) -> Result<(), Ended> {
         let must_wait = stop.is_cancelled() || self.is_in_connector_transaction();
-        if !must_wait && self.context.history.catch_up.is_source_commit_due() {
+        if !must_wait && self.context.monitor.catch_up.is_source_commit_due() {
             self.polling.collect_findings(&self.context);
             self.commit(stop).await?;
-            self.context.history.catch_up.mark_committed();
+            self.context.monitor.catch_up.mark_committed();
         }
         Ok(())
     }
@@ -284,7 +284,7 @@ impl ExactlyOnceLoop {
         if self.transaction.is_abandoned() {
             return Ok(());
         }
-        self.context.history.await_gaps_stored().await;
+        self.context.monitor.await_gaps_stored().await;
         let began = self.traces.as_ref().map(|_| now());
         let durable = self
             .transaction
@@ -319,8 +319,8 @@ impl ExactlyOnceLoop {
             () = self.polling.stopping.request.cancelled() => {}
             _changed = self.context.target.changed() => {}
             () = tokio::time::sleep_until(next_copy) => {}
-            () = self.context.history.requests.arrival() => {}
-            never = super::refresh_findings(&mut *self.polling.task, &self.context.history) => match never {},
+            () = self.context.monitor.requests.arrival() => {}
+            never = super::refresh_findings(&mut *self.polling.task, &self.context.monitor) => match never {},
         }
     }
 

@@ -111,7 +111,7 @@ pub(super) async fn apply(
              `{DEBEZIUM_VERSION}={version}` to confirm it, or name another release to change it"
         );
         warn!("{message}");
-        context.history.add_notice(DEBEZIUM_VERSION, message);
+        context.monitor.add_notice(DEBEZIUM_VERSION, message);
     }
 
     Ok(Arc::new(ExaminedOffset {
@@ -126,7 +126,7 @@ pub(super) fn remember(context: &UnitContext, start: &TaskStart) {
     if keeps_format(&context.environment, &start.config) {
         let version = setting(&start.config, DEBEZIUM_VERSION).map_or_else(default_version, str::to_owned);
         context
-            .history
+            .monitor
             .set_notes([(VERSION_NOTE.to_owned(), version)].into());
     }
 }

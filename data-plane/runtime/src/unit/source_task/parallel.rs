@@ -142,7 +142,7 @@ impl Helpers {
             work: Arc::new(Work {
                 queue: Mutex::default(),
                 keeps_originals: processing.keeps_originals(),
-                meter: Arc::clone(&context.history.meter),
+                meter: Arc::clone(&context.monitor.meter),
             }),
             pending: VecDeque::new(),
             pipelines: 0,

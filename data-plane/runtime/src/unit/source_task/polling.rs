@@ -50,7 +50,7 @@ pub(super) struct Polling {
 impl Polling {
     pub(super) fn new(task: Box<dyn SourceTask>, context: &UnitContext) -> Self {
         // Restart the idle period, because an earlier task instance may have caught up without committing.
-        context.history.catch_up.restart_idle_period();
+        context.monitor.catch_up.restart_idle_period();
         let connector_config = &context.spec.connector_config;
         Self {
             stopping: Stopping::new(&*task, context),
@@ -128,12 +128,12 @@ impl Polling {
         context: &UnitContext,
     ) -> Result<Option<Vec<SourceRecord>>> {
         let polled_task = self.has_polled.then_some(&*self.task);
-        if context.history.catch_up.has_reached_end(polled_task) {
+        if context.monitor.catch_up.has_reached_end(polled_task) {
             self.sleep(END_OF_RUN_WAIT).await;
             return Ok(None);
         }
 
-        let max_wait = context.history.requests.poll_wait(max_wait);
+        let max_wait = context.monitor.requests.poll_wait(max_wait);
         let began = Instant::now();
         let polled = tokio::select! {
             biased;
@@ -151,13 +151,13 @@ impl Polling {
         match polled {
             Ok(records) => {
                 if self.backoff.attempts() > 0 {
-                    context.history.clear_wait();
+                    context.monitor.clear_wait();
                     self.backoff.reset();
                 }
                 if self.task.has_urgent_gap() {
                     self.collect_findings(context);
                     // The records are sent even if the control plane is unavailable. The gap stays queued.
-                    let _is_stored = context.history.await_gaps_stored().await;
+                    let _is_stored = context.monitor.await_gaps_stored().await;
                 }
 
                 self.offset = self.task.take_offset();
@@ -173,7 +173,7 @@ impl Polling {
             {
                 let wait = self.backoff.next_wait();
                 meter.repeats.add(1);
-                context.history.set_waiting(&error);
+                context.monitor.set_waiting(&error);
                 // Log once per outage, not once per attempt.
                 if self.backoff.attempts() == 1 {
                     let chain = towpath_connect::error::Chain(&error);
@@ -205,18 +205,18 @@ impl Polling {
         // are.
         let listing = if !self.has_polled || self.has_unsent || context.stop.is_cancelled() {
             Listing::Partial
-        } else if context.history.catch_up.is_source_commit_due() {
+        } else if context.monitor.catch_up.is_source_commit_due() {
             Listing::Final
         } else {
             Listing::Complete
         };
-        context.history.set_listed_findings(self.task.findings(), listing);
+        context.monitor.set_listed_findings(self.task.findings(), listing);
     }
 
     /// Tracks the idle period of a run. Only consecutive empty polls of one task instance count.
     fn note_activity(&mut self, is_empty: bool, meter: &TaskMeter, context: &UnitContext) {
-        context.history.note_poll(is_empty, || self.task.activity());
-        let catch_up = &context.history.catch_up;
+        context.monitor.note_poll(is_empty, || self.task.activity());
+        let catch_up = &context.monitor.catch_up;
         let was_empty = std::mem::replace(&mut self.was_empty, is_empty);
         if !(was_empty && is_empty) {
             catch_up.restart_idle_period();

@@ -11,7 +11,7 @@ use towpath_kafka_api::OutgoingRecord;
 use towpath_plugin_catalog::stages::Stage;
 
 use crate::dead_letters::{DeadLetterTopic, JsonForm};
-use crate::diagnostics::{RecordOutcome, RecordSource, UnitHistory};
+use crate::diagnostics::{RecordOutcome, RecordSource, UnitMonitor};
 use crate::errors::{Disposition, RecordFailure, RecordReporter, Retries, decide};
 use crate::meter::TaskMeter;
 use crate::pipeline::{ErrorPolicy, Failure, PRODUCER, SourcePipeline, Spent};
@@ -171,8 +171,8 @@ impl Processing {
             outcomes: Outcomes {
                 policy,
                 handling: context.handling,
-                meter: Arc::clone(&context.history.meter),
-                reporter: RecordReporter::new(&policy, Arc::clone(&context.history)),
+                meter: Arc::clone(&context.monitor.meter),
+                reporter: RecordReporter::new(&policy, Arc::clone(&context.monitor)),
             },
             dead_letters,
             commits_filtered_offsets: false,
@@ -262,7 +262,7 @@ impl Processing {
         loop {
             let next = tokio::select! {
                 biased;
-                next = self.next_try(&unprocessed, &mut tries, &context.history) => next?,
+                next = self.next_try(&unprocessed, &mut tries, &context.monitor) => next?,
                 () = context.stop.cancelled() => return Ok(Recovered::Stopped),
             };
             let Some(wait) = next else { break };
@@ -278,7 +278,7 @@ impl Processing {
             self.outcomes.meter.retries.add(1);
             match self.pipeline.process_again(*reached) {
                 Ok(record) => {
-                    context.history.clear_wait();
+                    context.monitor.clear_wait();
                     return Ok(self.recovered(record, *unprocessed));
                 }
                 Err(again) => unprocessed.failure = again,
@@ -286,7 +286,7 @@ impl Processing {
             tries.add();
         }
 
-        context.history.clear_wait();
+        context.monitor.clear_wait();
         Ok(self.give_up(*unprocessed))
     }
 
@@ -296,16 +296,16 @@ impl Processing {
         &mut self,
         unprocessed: &Unprocessed,
         tries: &mut Tries,
-        history: &UnitHistory,
+        monitor: &UnitMonitor,
     ) -> Result<Option<Duration>> {
         let failure = &unprocessed.failure;
         let policy = self.outcomes.policy;
         if let Some(lookup) = self.pipeline.lookup(failure) {
             if tries.is_first_failure() {
-                history.set_waiting(&unprocessed.to_record_failure().to_wait_reason());
+                monitor.set_waiting(&unprocessed.to_record_failure().to_wait_reason());
             }
             let answer = lookup.await;
-            let next = tries.after_lookup(answer, unprocessed.to_record_failure(), &policy, history);
+            let next = tries.after_lookup(answer, unprocessed.to_record_failure(), &policy, monitor);
             return next.map(Some);
         }
 
@@ -316,7 +316,7 @@ impl Processing {
             Disposition::Fail => Err(self.refuse(unprocessed)),
             Disposition::Skip => Ok(None),
             Disposition::Retry => {
-                history.set_waiting(&failure.error);
+                monitor.set_waiting(&failure.error);
                 Ok(Some(wait.unwrap_or_default()))
             }
         }

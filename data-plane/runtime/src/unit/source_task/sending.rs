@@ -11,7 +11,7 @@ use towpath_kafka_api::{ClientError, Delivery, OutgoingRecord, RecordProducer};
 use tracing::warn;
 
 use super::pacing::size_of_record;
-use crate::diagnostics::{NO_PROGRESS_AFTER, NoProgress, UnitHistory};
+use crate::diagnostics::{NO_PROGRESS_AFTER, NoProgress, UnitMonitor};
 use crate::limits::{TaskMemory, ThrottledBy};
 use crate::meter::TaskMeter;
 use crate::unit::connection::Connection;
@@ -34,7 +34,7 @@ pub(super) struct Sending<P: ?Sized> {
     deliveries: Vec<Delivery>,
     /// When the last delivery report was taken.
     last_delivery: Option<Instant>,
-    history: Arc<UnitHistory>,
+    monitor: Arc<UnitMonitor>,
     connection: Connection,
     /// `None` if the worker has no memory budget.
     memory: Option<Arc<TaskMemory>>,
@@ -59,7 +59,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
             in_flight: 0,
             deliveries: Vec::new(),
             last_delivery: None,
-            history: Arc::clone(&context.history),
+            monitor: Arc::clone(&context.monitor),
             memory: context.join_memory_budget(),
             record_bytes: RECORD_OVERHEAD_BYTES,
             connection: Connection::default(),
@@ -85,14 +85,14 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         self.connection.check(
             self.producer.connection_failure(),
             self.producer.stall(),
-            &self.history,
+            &self.monitor,
         )
     }
 
     fn report_connection(&mut self) {
         let failure = self.producer.connection_failure();
         self.connection
-            .report(failure.as_ref(), self.producer.stall(), &self.history);
+            .report(failure.as_ref(), self.producer.stall(), &self.monitor);
     }
 
     /// Stops expecting delivery reports for the records sent so far.
@@ -114,7 +114,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         let mut sent = 0;
         while let Some(rest) = records.get(sent..).filter(|rest| !rest.is_empty()) {
             if let Some(first) = rest.first().filter(|_| !self.connection.is_blocked()) {
-                self.history.set_waiting_for_producer(&first.topic);
+                self.monitor.set_waiting_for_producer(&first.topic);
             }
 
             let fitting = rest.get(..self.room(stop)).unwrap_or(rest);
@@ -133,7 +133,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
                     if self.connection.is_blocked() {
                         self.report_connection();
                     } else {
-                        self.history.clear_wait();
+                        self.monitor.clear_wait();
                     }
                     meter.record_bytes(rest.iter().take(taken).map(|record| [&record.key, &record.value]));
                     sent += taken;
@@ -145,7 +145,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
                         error = what,
                         "records could not be handed to the producer; trying again"
                     );
-                    self.history.set_waiting(&ConnectorError::retriable(what));
+                    self.monitor.set_waiting(&ConnectorError::retriable(what));
                     tokio::time::sleep(SEND_RETRY).await;
                 }
                 Err(error) => return Err(error),
@@ -242,7 +242,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         }
         let since = self.unacknowledged_since.get_or_insert_with(Instant::now);
         if since.elapsed() >= NO_PROGRESS_AFTER + self.linger {
-            self.history
+            self.monitor
                 .note_no_progress(NoProgress::Unacknowledged, Vec::new());
         }
     }

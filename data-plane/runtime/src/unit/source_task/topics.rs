@@ -162,7 +162,7 @@ impl TaskTopics {
                     // Clear the wait status only if this function set it. Every start of an ordered source reaches this
                     // point, and the status must keep showing the previous start's error.
                     if std::mem::take(&mut self.is_blocked) {
-                        context.history.clear_wait();
+                        context.monitor.clear_wait();
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::Retriable => {
@@ -170,7 +170,7 @@ impl TaskTopics {
                         warn!(error = %towpath_connect::error::Chain(&error), "trying again until the topic can be created");
                     }
                     self.is_blocked = true;
-                    context.history.set_waiting(&error);
+                    context.monitor.set_waiting(&error);
                     tokio::select! {
                         () = tokio::time::sleep(backoff.next_wait()) => {}
                         () = context.stop.cancelled() => return Ok(false),

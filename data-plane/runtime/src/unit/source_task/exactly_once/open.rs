@@ -37,7 +37,7 @@ pub(super) async fn open(context: &UnitContext, start: &TaskStart, version: &str
     }
     let waiting = ConnectorError::retriable(WAITING);
     context.report_reason(UnitState::Restarting, &trace::from_error(&waiting), version);
-    context.history.set_waiting(&waiting);
+    context.monitor.set_waiting(&waiting);
     opening.await
 }
 

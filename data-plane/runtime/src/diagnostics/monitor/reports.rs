@@ -1,4 +1,4 @@
-//! Combines the parts of a unit's history into the reports that the control plane and the metrics ask for.
+//! Combines the parts of a unit's monitor into the reports that the control plane and the metrics ask for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,13 +7,13 @@ use towpath_config::secrets::masked;
 use towpath_connect::Severity;
 use towpath_types::UnitState;
 
-use super::UnitHistory;
+use super::UnitMonitor;
 use crate::diagnostics::findings::slow_start;
 use crate::diagnostics::skips::skip_cause;
 use crate::diagnostics::waits::Wait;
 use crate::diagnostics::{RunGoal, RunProgress, UnitActivity, UnitDiagnostics, UnitFindings};
 
-impl UnitHistory {
+impl UnitMonitor {
     pub(in crate::diagnostics) fn snapshot(&self) -> UnitDiagnostics {
         let progress = self.meter.source_progress();
         let throttled_by = self.meter.throttled_by();

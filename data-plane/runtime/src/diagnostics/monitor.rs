@@ -1,4 +1,4 @@
-//! Forwards the observations of a unit's loop and its supervisor to the parts of the history that store them.
+//! Forwards the observations of a unit's loop and its supervisor to the parts of its monitor that store them.
 //! [`reports`] reads those parts.
 
 mod reports;
@@ -31,9 +31,10 @@ use crate::meter::{Starts, TaskMeter};
 use crate::offsets::OffsetStore;
 use crate::unit::UnitSpec;
 
-/// The history of one connector instance or task, written by its loop and by its supervisor.
+/// What one connector instance or task reports about itself: its state, failures, waits, findings, gaps and counters.
+/// Its loop and its supervisor write it.
 #[derive(Debug)]
-pub struct UnitHistory {
+pub struct UnitMonitor {
     unit: UnitId,
     /// A std mutex: never held across an await. Code that holds both mutexes locks this one first.
     state: Mutex<State>,
@@ -64,7 +65,7 @@ struct State {
     lease_end: Option<Instant>,
 }
 
-impl UnitHistory {
+impl UnitMonitor {
     pub(super) fn new(unit: &UnitId, starts: Arc<Starts>, gap_queue: Arc<GapQueue>) -> Self {
         Self {
             unit: unit.clone(),
