@@ -24,13 +24,13 @@ export const VERDICTS = ["failing", "degraded", "healthy"];
 export const verdictRank = (health) => VERDICTS.indexOf(health?.verdict ?? "healthy");
 
 /**
- * Resolves to nothing if the connector is gone, or if the leader is too old to have verdicts.
+ * Resolves to nothing if the connector is gone.
  * @param {string} name
  * @returns {Promise<Health | undefined>}
  */
 export const getHealth = (name) =>
   get(path`connectors/${name}/health`).catch((error) => {
-    if (error.status !== 404 && error.status !== 403) throw error;
+    if (error.status !== 404) throw error;
   });
 
 /** @param {string} level A verdict or a severity. */

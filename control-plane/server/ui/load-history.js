@@ -47,7 +47,7 @@ export async function fetchHistory(key) {
   const isConnector = typeof key === "string";
   /** @type {LoadHistory | null} */
   const history = await get(isConnector ? path`connectors/${key}/load/history` : "load/history").catch(
-    // An older leader lacks the route, and the view's own requests report an outage. The live samples still show.
+    // The view's own requests report an outage. The live samples still show.
     () => null,
   );
   if (!history) return;

@@ -18,7 +18,7 @@ import { toSeconds } from "./load-history.js";
  * @property {number} [lag_bytes] The lag of a CDC source.
  * @property {number | null} errors
  * @property {boolean} [is_throttled]
- * @property {Health} [health] Absent if the leader is too old to have verdicts.
+ * @property {Health} [health]
  * @property {string} class
  * @property {string[]} topics
  * @property {string} [topics_regex]
@@ -44,15 +44,15 @@ export const WORST_FIRST = [
 
 /** @returns {Promise<{ connectors: Connector[], workers: object[] }>} */
 export async function readOverview() {
-  /** @type {{ connectors: (Connector & { details?: Partial<Connector> })[], workers: object[], is_brief?: true }} */
-  const { connectors, workers, is_brief } = await get("overview?details=true&brief=true");
-  // During a rolling upgrade, an older leader sends no details and no verdicts. A brief overview omits the healthy ones.
-  const absent = { class: "", topics: [], health: is_brief && { verdict: "healthy", reasons: [], is_partial: false } };
+  /** @type {{ connectors: (Connector & { details?: Partial<Connector> })[], workers: object[] }} */
+  const { connectors, workers } = await get("overview?details=true&brief=true");
+  // A connector that was just deleted has no details. A brief overview omits the healthy verdicts.
+  const absent = { class: "", topics: [], health: { verdict: "healthy", reasons: [], is_partial: false } };
   return { connectors: connectors.map(({ details, ...totals }) => ({ ...absent, ...totals, ...details })), workers };
 }
 
 /**
- * Never fails: an older leader lacks the route, and the view's other requests report an outage.
+ * Never fails, because the view's other requests report an outage.
  * @returns {Promise<Pipeline[]>}
  */
 export const readPipelines = async () => (await get("pipelines").catch(() => null))?.pipelines ?? [];

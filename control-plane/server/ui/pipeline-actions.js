@@ -136,8 +136,7 @@ function changeTables({ name, ordered }, field, choices, explanation) {
   formDialog(`${words(field)}: ${name}`, content, words(field), async () => {
     const tables = [...[...list.selected].map(escapeGlob), ...globsIn(globs)];
     if (!tables.length) throw new Error("Select a table, or enter a glob.");
-    // An older leader rejects the field.
-    const plan = await apply(name, { [field]: tables, ...(adopt.checked && { adopt: true }) }, findings);
+    const plan = await apply(name, { [field]: tables, adopt: adopt.checked }, findings);
     if (plan.findings.length || plan.script) report(`Changed ${name}, with warnings`, planDetails(plan));
   });
 }

@@ -26,7 +26,7 @@ import { button, card, table } from "./widgets.js";
  */
 
 /**
- * Resolves to `null` if the connector was just deleted, or the leader runs an older version.
+ * Resolves to `null` if the connector was just deleted.
  * @param {string} name
  * @returns {Promise<Placement | null>}
  */

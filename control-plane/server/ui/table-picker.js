@@ -14,9 +14,7 @@ import { button, plural } from "./widgets.js";
 /** A key that only the native CDC connectors define. */
 const NATIVE_KEY = "debezium.version";
 const MAX_PREVIEWED_ENTRIES = 12;
-const NO_TABLES =
-  "The worker lists no tables. Check the database, the schema filters and the user's privileges. A worker of an " +
-  "earlier release cannot list tables.";
+const NO_TABLES = "The worker lists no tables. Check the database, the schema filters and the user's privileges.";
 
 /**
  * Returns the button for a key's field, if the key is a table filter of a native CDC connector.
