@@ -20,9 +20,21 @@ breaking:
   # PACKAGE allows a message to move between files, but not to change its name, fields or wire format.
   use:
     - PACKAGE
-  except:
-    # The released files have no language options. The test of docs/develop/grpc.md depends on today's values.
-    - FILE_SAME_GO_PACKAGE
-    - FILE_SAME_JAVA_MULTIPLE_FILES
-    - FILE_SAME_JAVA_OUTER_CLASSNAME
-    - FILE_SAME_JAVA_PACKAGE
+    - ENUM_VALUE_NO_DELETE_UNLESS_NUMBER_RESERVED
+    - FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED
+  # Only nodes and workers of two consecutive releases use the internal files. These files may therefore lose what the
+  # previous release does not need, if they reserve its number.
+  ignore_only:
+    FIELD_NO_DELETE: &internal
+      - towpath/v1/copy_checks.proto
+      - towpath/v1/copy_reports.proto
+      - towpath/v1/gaps.proto
+      - towpath/v1/limits.proto
+      - towpath/v1/pipeline_checks.proto
+      - towpath/v1/raft.proto
+      - towpath/v1/run_checks.proto
+      - towpath/v1/sessions.proto
+    ENUM_VALUE_NO_DELETE: *internal
+    ONEOF_NO_DELETE: *internal
+    PACKAGE_ENUM_NO_DELETE: *internal
+    PACKAGE_MESSAGE_NO_DELETE: *internal
