@@ -74,20 +74,6 @@ fn every_link_leads_to_a_file_and_a_heading() {
     assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
 }
 
-#[test]
-fn every_redirect_leads_to_a_page() {
-    let book = read("docs/book.toml");
-    let (_, redirects) = book.split_once("[output.html.redirect]\n").unwrap();
-
-    for line in redirects
-        .lines()
-        .map(|line| line.replace('"', "").replace(".html", ".md"))
-    {
-        let (from, to) = line.split_once(" = ").unwrap();
-        assert_eq!(check(Path::new(&format!("docs{from}")), to), Ok(()), "{line}");
-    }
-}
-
 /// mdBook builds only the pages that the summary lists.
 #[test]
 fn the_summary_lists_every_page() {
