@@ -21,7 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The compatibility checks read earlier releases.
+          # The compatibility checks read the previous release, and the upgrade suite builds it.
           fetch-depth: 0
       - uses: actions/cache@v4
         with:
@@ -29,6 +29,11 @@ jobs:
             ~/.cache/towpath
             /var/cache/towpath
           key: servers-${{ github.event_name }}-${{ hashFiles('tests/servers/**', 'tests/suites/versions/**') }}
+      # The entry above is saved only once, perhaps by a run that does not build the previous release.
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/towpath/releases
+          key: releases-${{ hashFiles('tests/previous-release') }}
       - name: Prepare
         run: |
           rustup component add clippy rustfmt
@@ -61,4 +66,5 @@ jobs:
             target/nextest/default/junit*.xml
             target/server-logs
             target/image/*/*.log
+            target/upgrade/*/*/*.log
             target/fuzz/found-*

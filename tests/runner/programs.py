@@ -6,10 +6,9 @@ import os
 import shutil
 import subprocess
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 
-from . import build, nextest, processes, services, shell
+from . import build, nextest, previous_release, processes, services, shell
 from .processes import RunError
 from .selection import select_folders
 from .session import Session
@@ -134,13 +133,25 @@ def applications(_session: Session, arguments: Sequence[str]) -> bool:
     return run_python("applications", arguments)
 
 
-def operations(name: str, _session: Session, arguments: Sequence[str]) -> bool:
-    needs = ["python", "kafka", "postgres", "mariadb"]
-    if name == "soak":
-        needs += ["prometheus", "wagtail"]
-    if not services.are_available(f"the {name} test", *needs):
+def soak(_session: Session, arguments: Sequence[str]) -> bool:
+    needs = ["python", "kafka", "postgres", "mariadb", "prometheus", "wagtail"]
+    if not services.are_available("the soak test", *needs):
         return True
-    return run_python(name, arguments)
+    return run_python("soak", arguments)
+
+
+def upgrade(_session: Session, arguments: Sequence[str]) -> bool:
+    if not services.are_available("the upgrade test", "python", "kafka", "postgres", "mariadb", "clickhouse"):
+        return True
+
+    if not any(word.partition("=")[0] == "--from" for word in arguments):
+        old = previous_release.programs()
+        if not old:
+            services.note_not_run(f"the upgrade test, because this clone lacks {previous_release.COMMIT}")
+            return True
+        arguments = [f"--from={old}", *arguments]
+
+    return run_python("upgrade", arguments) and services.stop_all()
 
 
 def image(_session: Session, arguments: Sequence[str]) -> bool:
@@ -188,8 +199,8 @@ PROGRAMS: dict[str, Callable[[Session, Sequence[str]], bool]] = {
     "kubernetes": kubernetes,
     "oracle": oracle,
     "simulation": simulation,
-    "soak": partial(operations, "soak"),
-    "upgrade": partial(operations, "upgrade"),
+    "soak": soak,
+    "upgrade": upgrade,
     "versions": versions,
 }
 

@@ -19,6 +19,8 @@ from .workspace import E2E, FEATURE_CRATES, ROOT, Target
 E2E_SOURCES = "tests/e2e/tests/e2e/"
 # How much more a changed file counts for the first of its suites than for the others.
 OWN_SUITE_WEIGHT = 10
+# At the end of a list in [paths], this stands for all other suites.
+OTHERS = "..."
 
 
 @dataclass(frozen=True)
@@ -123,7 +125,8 @@ class Suites:
             return unique(name for each in modules for name in self.with_module(each) or self.named)
         for patterns, names in self.table["paths"].items():
             if any(fnmatchcase(path, pattern) for pattern in patterns.split()):
-                return names.split()
+                listed = names.split()
+                return unique([*listed[:-1], *self.named]) if listed[-1:] == [OTHERS] else listed
         return self.named
 
     def for_change(self, paths: Iterable[str]) -> list[str]:
@@ -159,7 +162,7 @@ class Suites:
                     yield f"[{name}] lists {prefix}, which matches no test: correct or remove it"
 
         for patterns, names in self.table["paths"].items():
-            for name in set(names.split()) - set(self.named):
+            for name in set(names.split()) - {*self.named, OTHERS}:
                 yield f"[paths] names the unknown suite {name}: correct or remove it"
             for pattern in patterns.split():
                 if files and not any(fnmatchcase(file, pattern) for file in files):

@@ -11,6 +11,7 @@ TABLE = """
 README.md =
 db/wire/* = db
 db/* = ui db
+proto/* = other ...
 [default]
 e2e = cdc::first
 runs = behavior
@@ -31,7 +32,7 @@ TARGETS = [
     Target("towpath-e2e", "tests/e2e", "test", "e2e", has_unit_tests=False),
 ]
 TESTS = ["cdc::first", "cdc::second", "page::login"]
-FILES = ["README.md", "db/wire/a.rs"]
+FILES = ["README.md", "db/wire/a.rs", "proto/a.proto"]
 
 
 class SuitesTest(unittest.TestCase):
@@ -44,6 +45,10 @@ class SuitesTest(unittest.TestCase):
     def test_unknown_file_or_shared_fixture_selects_every_suite(self) -> None:
         for path in ["Cargo.lock", "tests/e2e/tests/e2e/cluster.rs"]:
             self.assertEqual(Suites(Table(TABLE), TARGETS).for_file(path), ["db", "ui", "other"])
+
+    def test_ellipsis_selects_the_other_suites_after_the_listed_ones(self) -> None:
+        select = Suites(Table(TABLE), TARGETS).for_change
+        self.assertEqual(select(["proto/a.proto", "Cargo.lock"]), ["other", "db", "ui"])
 
     def test_default_builds_no_server_tests_of_crates_and_a_later_suite_runs_only_the_rest(self) -> None:
         suites = Suites(Table(TABLE), TARGETS)

@@ -12,6 +12,7 @@ from tests.harness.engines import CLICKHOUSE, MARIADB, POSTGRES
 from tests.harness.servers import Servers
 
 from .group import NODES, PROCESSES, WORKERS, Group
+from .releases import NEW_PROTOCOL, OLD_PROTOCOL, Releases
 from .workload import create_database, steady_writes
 
 INSTANT = "DateTime64(6, 'UTC')"
@@ -27,10 +28,6 @@ RETYPE_KEY = {
     POSTGRES: "ALTER TABLE orders ALTER id TYPE text",
     MARIADB: "ALTER TABLE orders MODIFY id varchar(9)",
 }
-
-
-def can_copy_to_clickhouse(programs: Path) -> bool:
-    return CLICKHOUSE in run_program(programs / "kcctl", "replicate", "--help").lower()
 
 
 class Copy:
@@ -107,23 +104,34 @@ class Copy:
         self._group.request("PUT", f"{source}/resume")
 
 
-def restart(group: Group, programs: Path, *names: str) -> None:
-    for name in names:
-        group.stop(name)
-        group.start(programs, name)
-
-
-def check_upgrade(group: Group, copies: list[Copy], old: Path, new: Path) -> None:
+def check_rolling_upgrade(group: Group, copies: list[Copy], releases: Releases) -> None:
+    """The last node stays old until the end, so that the cluster still accepts old workers."""
+    old, new = releases.old, releases.new
     before = [copy.storages() for copy in copies]
-    for description, programs, names in (
-        ("new nodes and one new worker", new, (*NODES, WORKERS[0])),
-        ("new workers", new, WORKERS[1:]),
-        ("old workers again", old, WORKERS),
-        ("new workers again", new, WORKERS),
+    group.restart(new, *NODES[:-1])
+    # The restart passes the leadership to a new node.
+    group.restart(old, NODES[-1])
+
+    for description, programs, names, protocol in (
+        ("one new worker", new, WORKERS[:1], OLD_PROTOCOL),
+        ("new workers", new, WORKERS[1:], OLD_PROTOCOL),
+        ("old workers again", old, WORKERS, OLD_PROTOCOL),
+        ("only new programs", new, (*WORKERS, NODES[-1]), NEW_PROTOCOL),
     ):
-        restart(group, programs, *names)
+        group.restart(programs, *names)
+        group.await_protocol(new, protocol)
         expect(f"the storages with {description}", [copy.storages() for copy in copies], before)
         print(f"ok: nothing is reloaded with {description}", flush=True)
+
+
+def check_offline_upgrade(group: Group, copies: list[Copy], releases: Releases) -> None:
+    before = [copy.storages() for copy in copies]
+    group.kill_all()
+    group.start(releases.new, *PROCESSES)
+    group.await_protocol(releases.new, NEW_PROTOCOL)
+
+    expect("the storages with new programs", [copy.storages() for copy in copies], before)
+    print("ok: nothing is reloaded with new programs", flush=True)
 
 
 def check_source_changes(copy: Copy) -> None:
@@ -152,19 +160,21 @@ def check_resyncs(copy: Copy, programs: Path) -> None:
     copy.check_types("later", are_new=True)
 
 
-def upgrade_clickhouse_copies(servers: Servers, folder: Path, old: Path, new: Path) -> None:
+def upgrade_clickhouse_copies(servers: Servers, folder: Path, releases: Releases) -> None:
     with ExitStack() as databases, Group(servers.addresses["KAFKA_BOOTSTRAP"], folder) as group:
-        check_copies(group, [Copy(servers, group, engine, databases) for engine in COLUMNS], old, new)
+        check_copies(group, [Copy(servers, group, engine, databases) for engine in COLUMNS], releases)
 
 
-def check_copies(group: Group, copies: list[Copy], old: Path, new: Path) -> None:
+def check_copies(group: Group, copies: list[Copy], releases: Releases) -> None:
+    old, new = releases.old, releases.new
     group.start(old, *PROCESSES)
     with ExitStack() as writers:
         for copy in copies:
             writers.enter_context(steady_writes(copy.source))
             copy.create(old)
             copy.check_types("orders", are_new=False)
-        check_upgrade(group, copies, old, new)
+        check_upgrade = check_rolling_upgrade if releases.are_consecutive else check_offline_upgrade
+        check_upgrade(group, copies, releases)
 
     for copy in copies:
         copy.kcctl(new, "verify")

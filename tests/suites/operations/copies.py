@@ -1,7 +1,6 @@
 """Pipelines that an old `kcctl replicate` creates, and whose sinks keep their offsets in their targets."""
 
 import secrets
-import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -11,12 +10,8 @@ from tests.harness.comparison import compare, connect_sql
 from tests.harness.servers import Servers
 
 from .group import NODES, Group
+from .releases import Releases
 from .workload import check_copy, create_database
-
-
-def can_replicate(programs: Path) -> bool:
-    command = [str(programs / "kcctl"), "replicate", "--help"]
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
 class Copy:
@@ -50,13 +45,13 @@ class Copy:
         self._kcctl(programs, "patch", "pipeline", self._name, "--ordered", "--wait")
         self._kcctl(programs, "verify", f"{self._name}-source", f"--sink={self._name}-sink")
 
-    def check_complete(self, old: Path, new: Path) -> None:
+    def check_complete(self, releases: Releases) -> None:
         """Call it after the last write."""
         expect("the edited row", self._query("SELECT note FROM events WHERE id = 1"), "edited")
         eventually_equal(
             f"the differences of {self._name}", lambda: len(compare(self.source, self.target)), 1
         )
         verify = ("verify", f"{self._name}-source", f"--sink={self._name}-sink")
-        self._kcctl(new, *verify, "--repair")
+        self._kcctl(releases.new, *verify, "--repair")
         check_copy(self.source, self.target)
-        self._kcctl(old, *verify)
+        self._kcctl(releases.oldest_client, *verify)

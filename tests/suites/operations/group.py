@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 from typing import Any, Self
 
-from tests.harness.checks import CheckError, eventually
+from tests.harness.checks import CheckError, eventually, eventually_equal
 from tests.harness.json_http import OPENER, HttpError, request
 from tests.harness.ports import free_addresses
 
@@ -32,6 +32,8 @@ class Group:
         self.grpc = {name: next(addresses) for name in NODES}
         self._peer = {name: next(addresses) for name in NODES}
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        # The programs with which each process was last started.
+        self.programs: dict[str, Path] = {}
 
     def __enter__(self) -> Self:
         return self
@@ -59,18 +61,36 @@ class Group:
         )
         return str(path)
 
+    def log(self, name: str) -> Path:
+        return self.folder / f"{name}.log"
+
+    def launch(self, programs: Path, name: str, backup: Path | None = None) -> None:
+        """Starts a process without waiting for it. The first node restores `backup`."""
+        if name in NODES:
+            command = [str(programs / "towpath-control-plane"), *self._node_arguments(name)]
+            if backup and name == NODES[0]:
+                command.append(f"--restore={backup}")
+        else:
+            command = [str(programs / "towpath-worker"), self._worker_properties(name)]
+
+        with self.log(name).open("ab") as log:
+            self._processes[name] = subprocess.Popen(command, stdout=log, stderr=log)
+        self.programs[name] = programs
+
     def start(self, programs: Path, *names: str, backup: Path | None = None) -> None:
-        """Returns when the processes are ready. The first node restores `backup`."""
+        """Returns when the processes are ready."""
         for name in names:
-            if name in NODES:
-                command = [str(programs / "towpath-control-plane"), *self._node_arguments(name)]
-                if backup and name == NODES[0]:
-                    command.append(f"--restore={backup}")
-            else:
-                command = [str(programs / "towpath-worker"), self._worker_properties(name)]
-            with (self.folder / f"{name}.log").open("ab") as log:
-                self._processes[name] = subprocess.Popen(command, stdout=log, stderr=log)
+            self.launch(programs, name, backup)
         eventually(f"{', '.join(names)} to become ready", lambda: [self._get(n, "/health") for n in names])
+
+    def restart(self, programs: Path, *names: str) -> None:
+        """Restarts the processes one at a time."""
+        for name in names:
+            self.stop(name)
+            self.start(programs, name)
+
+    def running(self, programs: Path) -> list[str]:
+        return [name for name, each in self.programs.items() if each == programs]
 
     def stop(self, name: str) -> None:
         process = self._processes.pop(name)
@@ -80,6 +100,11 @@ class Group:
                 raise CheckError(f"{name} exited with {code} after SIGTERM")
         finally:
             process.kill()
+
+    def kill(self, name: str) -> None:
+        process = self._processes.pop(name)
+        process.kill()
+        process.wait()
 
     def kill_all(self) -> None:
         for process in self._processes.values():
@@ -105,6 +130,15 @@ class Group:
         lines = self._get(name, "/metrics").splitlines()
         series = (line.rsplit(" ", 1) for line in lines if line and not line.startswith("#"))
         return {key: float(value) for key, value in series}
+
+    def await_protocol(self, programs: Path, number: int) -> None:
+        """Waits until the nodes that run `programs` report this protocol of the cluster."""
+        nodes = [name for name in self.running(programs) if name in NODES]
+        eventually_equal(
+            "the cluster's protocol",
+            lambda: {node: self.metrics(node).get("towpath_cluster_protocol") for node in nodes},
+            dict.fromkeys(nodes, number),
+        )
 
     def anonymous_memory_bytes(self, name: str) -> int:
         """Returns the resident and swapped memory without mapped files, whose eviction could hide a leak."""

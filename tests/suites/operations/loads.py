@@ -12,6 +12,7 @@ from tests.harness.engines import MARIADB, POSTGRES
 from tests.harness.servers import Servers
 
 from .group import NODES, PROCESSES, WORKERS, Group
+from .releases import NEW_PROTOCOL, OLD_PROTOCOL, Releases
 from .workload import check_copy, create_database, steady_writes
 
 ROWS = 20_000
@@ -24,10 +25,6 @@ DIGEST = "SELECT concat_ws(' ', count(*), sum(id), sum(amount), sum(length(paddi
 # At this rate, a load would take about seven minutes.
 SLOW = {"byte.rate.limit": "50000", "copy.record.max.bytes": "20000", "copy.load.window.bytes": "50000"}
 PART_ROWS = 300
-
-
-def can_order(programs: Path) -> bool:
-    return "--ordered" in run_program(programs / "kcctl", "replicate", "--help")
 
 
 class Load:
@@ -89,46 +86,67 @@ class Load:
             expect(f"the digest of {self._name}", target.query(DIGEST), source.query(DIGEST))
 
 
-def replace_programs(group: Group, loads: list[Load], old: Path, new: Path) -> None:
+def finish_loads(loads: list[Load], description: str) -> None:
+    for load in loads:
+        load.await_part()
+        load.finish()
+    print(f"ok: {description}", flush=True)
+
+
+def roll(group: Group, loads: list[Load], releases: Releases) -> None:
+    """The last node is upgraded after the workers, so that the cluster accepts old workers until then."""
+    old, new = releases.old, releases.new
+
     def restart(programs: Path, *names: str) -> None:
         for name in names:
             for load in loads:
                 load.await_part()
-            group.stop(name)
-            group.start(programs, name)
+            group.restart(programs, name)
 
-    def finish(description: str) -> None:
-        for load in loads:
-            load.await_part()
-            load.finish()
-        print(f"ok: {description}", flush=True)
+    restart(new, *NODES[:-1])
+    # The restart passes the leadership to a new node.
+    restart(old, NODES[-1])
+    restart(new, WORKERS[0])
+    finish_loads(loads, "loads of old workers end with one new worker")
 
-    restart(new, *NODES, WORKERS[0])
-    finish("loads of old workers end with one new worker")
     for load in loads:
         load.resync()
     restart(new, WORKERS[1])
     restart(old, WORKERS[0])
-    finish("loads of new workers end with one old worker")
+    group.await_protocol(new, OLD_PROTOCOL)
+    finish_loads(loads, "loads of new workers end with one old worker")
+
     for load in loads:
         load.resync()
-    # A load that an old worker began cannot resume, so the second restart replaces it.
-    restart(new, *WORKERS)
     restart(new, WORKERS[0])
     for load in loads:
         load.check_resumed(PART_ROWS)
-    finish("loads resume once all workers are new")
+    restart(new, NODES[-1])
+    group.await_protocol(new, NEW_PROTOCOL)
+    restart(new, *WORKERS)
+    for load in loads:
+        load.check_resumed(PART_ROWS)
+    finish_loads(loads, "loads resume when a worker is upgraded, and once all programs are new")
 
 
-def upgrade_during_loads(servers: Servers, group: Group, old: Path, new: Path) -> None:
+def replace_all(group: Group, loads: list[Load], releases: Releases) -> None:
+    for load in loads:
+        load.await_part()
+    group.kill_all()
+    group.start(releases.new, *PROCESSES)
+    finish_loads(loads, "loads of killed old workers end with new programs")
+
+
+def upgrade_during_loads(servers: Servers, group: Group, releases: Releases) -> None:
     loads = [Load(servers, group, POSTGRES, MARIADB), Load(servers, group, MARIADB, POSTGRES)]
-    group.start(old, *PROCESSES)
+    group.start(releases.old, *PROCESSES)
     with ExitStack() as writers:
         # Each worker runs one pipeline's source and the other's sink.
         for load, workers in zip(loads, (WORKERS, WORKERS[::-1]), strict=True):
             writers.enter_context(steady_writes(load.source))
-            load.create(old, *workers)
-        replace_programs(group, loads, old, new)
+            load.create(releases.old, *workers)
+        upgrade = roll if releases.are_consecutive else replace_all
+        upgrade(group, loads, releases)
     for load in loads:
         check_copy(load.source, load.target)
     eventually_equal(

@@ -17,7 +17,7 @@ from tests.harness.ports import free_address, release
 from tests.harness.servers import Servers
 from tests.harness.topics import Topics
 
-from .workload import create_database, file_source, jdbc_connection, postgres_cdc
+from .workload import create_database, file_source, jdbc_source, postgres_cdc
 
 TABLE = (
     "CREATE TABLE notes (id int PRIMARY KEY, note text, written timestamp NOT NULL DEFAULT LOCALTIMESTAMP)"
@@ -25,21 +25,6 @@ TABLE = (
 POLLING_MODES = ("incrementing", "timestamp", "timestamp+incrementing")
 NOTE = re.compile(rb"note (\d+)")
 JSON = "org.apache.kafka.connect.json.JsonConverter"
-
-
-def jdbc_source(url: str, mode: str, prefix: str) -> dict[str, str]:
-    config = {
-        "connector.class": "io.confluent.connect.jdbc.JdbcSourceConnector",
-        "table.whitelist": "notes",
-        "mode": mode,
-        "poll.interval.ms": "200",
-        "topic.prefix": prefix,
-    }
-    if "incrementing" in mode:
-        config["incrementing.column.name"] = "id"
-    if "timestamp" in mode:
-        config["timestamp.column.name"] = "written"
-    return config | jdbc_connection(url)
 
 
 @contextmanager
@@ -69,7 +54,7 @@ def upgrade_standalone(servers: Servers, folder: Path, old: Path, new: Path) -> 
         f"{tag}_cdc": postgres_cdc(url, f"{tag}_cdc", "public.notes"),
     }
     for number, mode in enumerate(POLLING_MODES):
-        configs[f"{tag}_jdbc{number}"] = jdbc_source(url, mode, f"{tag}_jdbc{number}.")
+        configs[f"{tag}_jdbc{number}"] = jdbc_source(url, "notes", mode, f"{tag}_jdbc{number}.")
 
     address = free_address()
     files = [folder / "worker.properties"]

@@ -4,7 +4,6 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
-from pathlib import Path
 
 from tests.harness.checks import eventually_equal, expect
 from tests.harness.comparison import connect_sql
@@ -13,6 +12,7 @@ from tests.harness.servers import Servers
 
 from .copies import Copy
 from .group import PROCESSES, Group
+from .releases import NEW_PROTOCOL, Releases
 from .workload import check_copy, steady_writes
 
 ENGINES = [(POSTGRES, POSTGRES), (POSTGRES, MARIADB), (MARIADB, POSTGRES)]
@@ -44,7 +44,8 @@ def steady_reads(url: str) -> Iterator[None]:
         print(f"ok: {reader.result()}", flush=True)
 
 
-def switch_pipelines(servers: Servers, group: Group, old: Path, new: Path) -> None:
+def switch_pipelines(servers: Servers, group: Group, releases: Releases) -> None:
+    old, new = releases.old, releases.new
     *copies, late = (Copy(servers, group, *pair) for pair in (*ENGINES, ENGINES[0]))
     group.start(old, *PROCESSES)
     with ExitStack() as writers:
@@ -54,6 +55,7 @@ def switch_pipelines(servers: Servers, group: Group, old: Path, new: Path) -> No
         for name in reversed(PROCESSES):
             group.stop(name)
         group.start(new, *PROCESSES)
+        group.await_protocol(new, NEW_PROTOCOL)
         for copy in copies:
             copy.check_progress()
             with steady_reads(copy.target):
@@ -61,12 +63,12 @@ def switch_pipelines(servers: Servers, group: Group, old: Path, new: Path) -> No
     for copy in copies:
         check_copy(copy.source, copy.target)
     with steady_writes(late.source):
-        late.create(old)
-    late.check_complete(old, new)
+        late.create(releases.oldest_client)
+    late.check_complete(releases)
     eventually_equal(
         "the verdicts that are unhealthy",
         lambda: [health for health in group.verdicts().values() if health["verdict"] != "healthy"],
         [],
     )
     group.check_running()
-    print("ok: the switched copies are equal, and the old `kcctl replicate` still works", flush=True)
+    print("ok: the switched copies are equal, and the oldest supported `kcctl replicate` works", flush=True)

@@ -1,4 +1,7 @@
-"""`tests/run upgrade`: replaces the programs of a working cluster, one at a time and all at once."""
+"""`tests/run upgrade`: replaces the programs of a working cluster, one at a time and all at once.
+
+Only the previous release is replaced one program at a time. The stored data of every release must open.
+"""
 
 import argparse
 import itertools
@@ -9,14 +12,16 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.harness.checks import eventually, eventually_equal, expect, run_program, run_test
+from tests.harness.checks import CheckError, eventually, eventually_equal, expect, run_program, run_test
 from tests.harness.engines import CLICKHOUSE, MARIADB, POSTGRES
 from tests.harness.servers import Servers
 
-from .clickhouse import can_copy_to_clickhouse, upgrade_clickhouse_copies
-from .copies import Copy, can_replicate
+from .clickhouse import upgrade_clickhouse_copies
+from .copies import Copy
+from .gate import Gate
 from .group import NODES, PROCESSES, WORKERS, Group
-from .loads import can_order, upgrade_during_loads
+from .loads import upgrade_during_loads
+from .releases import NEW_PROTOCOL, OLD_PROTOCOL, Releases
 from .standalone import upgrade_standalone
 from .switch import switch_pipelines
 from .workload import (
@@ -47,8 +52,13 @@ AT_REST = {
 class Upgrade:
     """One cluster and its connectors."""
 
-    def __init__(self, group: Group, old: Path, new: Path, copies: list[Copy]) -> None:
-        self._group, self._old, self._new, self._copies = group, old, new, copies
+    def __init__(self, group: Group, releases: Releases, source: str, copies: list[Copy]) -> None:
+        self._group = group
+        self._releases = releases
+        self._old, self._new = releases.old, releases.new
+        self._source = source
+        self._copies = copies
+        self._gate = Gate(group, releases, source)
         self._old_configs: dict[str, object] = {}
         self._topic = f"upgrade_{secrets.token_hex(4)}"
 
@@ -67,10 +77,10 @@ class Upgrade:
         self._group.request("POST", f"/connectors/{name}/runs")
         eventually(f"{name} to write", lambda: distinct_lines(self._group.folder / f"{name}.txt"))
 
-    def prepare(self, source: str, target: str) -> None:
+    def prepare(self, target: str) -> None:
         group, topic = self._group, self._topic
         group.start(self._old, *PROCESSES)
-        group.put("cdc-source", postgres_cdc(source, topic, "public.events,public.accounts"))
+        group.put("cdc-source", postgres_cdc(self._source, topic, "public.events,public.accounts"))
         group.put("cdc-sink", jdbc_sink(target, f"{topic}.public.events,{topic}.public.accounts"))
         lines = group.folder / "lines.txt"
         lines.write_text("".join(f"{line}\n" for line in LINES))
@@ -86,6 +96,7 @@ class Upgrade:
             group.request("POST", "/connectors", document)
         for copy in self._copies:
             copy.create(self._old)
+        self._gate.prepare()
         self._old_configs = self._configs()
         self._check_step("old programs")
 
@@ -109,19 +120,24 @@ class Upgrade:
         kcctl("delete", "connector", name)
         expect("the deleted connector is listed", name in self._group.request("GET", "/connectors"), False)
 
+    def _last_scheduled_run(self) -> int:
+        return max((int(run["number"]) for run in self._group.runs("frequent")), default=0)
+
+    def _await_scheduled_run(self, after: int) -> None:
+        def successes() -> list[object]:
+            runs = self._group.runs("frequent")
+            return [run for run in runs if run["number"] > after and run["state"] == "SUCCEEDED"]
+
+        eventually("a new scheduled run to succeed", successes)
+
     def _check_step(self, description: str) -> None:
-        """Checks both versions of kcctl against every node, the schedules, and that no node is stuck."""
+        """Checks kcctl against every node, the schedules, the protocol, and that no node is stuck."""
         group = self._group
-        last_run = max((run["number"] for run in group.runs("frequent")), default=0)
-        for programs, node in itertools.product((self._old, self._new), NODES):
+        last_run = self._last_scheduled_run()
+        for programs, node in itertools.product(self._releases.clients_of(group.programs[NODES[0]]), NODES):
             self._check_kcctl(programs, f"http://{group.http[node]}")
             self._check_kcctl(programs, f"grpc://{group.grpc[node]}")
-        eventually(
-            "a new scheduled run to succeed",
-            lambda: [
-                r for r in group.runs("frequent") if r["number"] > last_run and r["state"] == "SUCCEEDED"
-            ],
-        )
+        self._await_scheduled_run(after=last_run)
         expect("failed scheduled runs", set(self._outcomes("frequent")) - {"SUCCEEDED", "RUNNING"}, set())
         expect("the slow run", self._outcomes("slow"), ["RUNNING"])
         eventually_equal(
@@ -137,22 +153,19 @@ class Upgrade:
             "every node to apply the log",
             lambda: all(group.metrics(node)["towpath_log_applied_index"] >= index for node in NODES),
         )
+        group.await_protocol(self._new, OLD_PROTOCOL if group.running(self._old) else NEW_PROTOCOL)
         group.check_running()
         print(f"ok: {description}", flush=True)
 
-    def _check_verdicts(self, may_be_partial: bool) -> None:
+    def _check_verdicts(self) -> None:
         def unexpected() -> list[object]:
             return [
                 health
                 for health in self._group.verdicts().values()
-                if health["verdict"] != "healthy" or (health["is_partial"] and not may_be_partial)
+                if health["verdict"] != "healthy" or health["is_partial"]
             ]
 
         eventually_equal("the verdicts that are unhealthy or partial", unexpected, [])
-
-    def _restart(self, name: str, programs: Path) -> None:
-        self._group.stop(name)
-        self._group.start(programs, name)
 
     def _check_backups(self, node: str) -> None:
         """Stops an old node. New programs must restore both an old backup and that node's data directory."""
@@ -175,28 +188,56 @@ class Upgrade:
                 )
         print("ok: an old backup and an old data directory are restored", flush=True)
 
-    def roll(self) -> None:
-        """Upgrades the nodes and then the workers, so that each version leads the other."""
-        leader = self._group.leader()
+    def _check_mixed_step(self, description: str) -> None:
+        """Checks a step at which the leader is new, and some program is old."""
+        expect("the leader's programs", self._group.programs[self._group.leader()], self._new)
+        self._gate.check_closed()
+        self._check_step(description)
+        self._check_verdicts()
+
+    def _roll_nodes(self) -> None:
+        """Upgrades the nodes so that each release leads the other."""
+        group = self._group
+        leader = group.leader()
         first, second = (node for node in NODES if node != leader)
-        self._check_backups(first)
-        self._group.start(self._new, first)
+        group.restart(self._new, first)
         self._check_step("one new node")
-        self._restart(second, self._new)
+        group.restart(self._new, second)
         self._check_step("two new nodes")
-        self._restart(leader, self._old)
-        expect("the old node leads", self._group.leader() == leader, False)
-        self._check_step("a new leader with an old follower")
-        self._restart(leader, self._new)
-        self._check_step("new nodes with old workers")
-        for worker in WORKERS:
-            self._check_verdicts(may_be_partial=True)
-            self._restart(worker, self._new)
-            self._check_step(f"{worker} is new")
+        group.restart(self._old, leader)
+        self._check_mixed_step("a new leader with an old follower")
+        group.restart(self._new, leader)
+        self._check_mixed_step("new nodes with old workers")
+
+    def roll(self) -> None:
+        """Upgrades all programs but one, goes back, and then upgrades them all."""
+        group = self._group
+        first, last = WORKERS
+        self._roll_nodes()
+        group.restart(self._new, first)
+        self._check_mixed_step("one new worker")
+        self._gate.check_every_new_setting()
+
+        group.restart(self._old, first, *NODES)
+        self._check_step("old programs again")
+        self._check_verdicts()
+
+        group.restart(self._new, *NODES, first, last)
+        group.await_protocol(self._new, NEW_PROTOCOL)
+        self._gate.check_open()
+        self._gate.check_old_worker_is_refused(
+            last, self._topic, lambda: self._await_scheduled_run(after=self._last_scheduled_run())
+        )
+        self._check_step("new programs")
 
     def replace_all(self) -> None:
-        self._group.kill_all()
-        self._group.start(self._new, *PROCESSES)
+        group = self._group
+        follower = next(node for node in NODES if node != group.leader())
+        self._check_backups(follower)
+        group.start(self._old, follower)
+
+        group.kill_all()
+        group.start(self._new, *PROCESSES)
         self._check_step("new programs on the data of killed old ones")
 
     def finish(self) -> None:
@@ -213,52 +254,83 @@ class Upgrade:
         )
         expect("the records that a source read again", group.runs("between-runs")[-1]["records_read"], 0)
         # This precedes the verifications, which would clear a loss that the upgrade made up.
-        self._check_verdicts(may_be_partial=False)
+        self._check_verdicts()
         for copy in self._copies:
-            copy.check_complete(self._old, self._new)
+            copy.check_complete(self._releases)
         group.check_running()
 
 
+ROLLING = "rolling"
+OFFLINE = "offline"
 SWITCH = "switch"
 LOADS = "loads"
 STANDALONE = "standalone"
-SCENARIOS: dict[str, Callable[[Upgrade], None]] = {"rolling": Upgrade.roll, "offline": Upgrade.replace_all}
+CLUSTER_UPGRADES: dict[str, Callable[[Upgrade], None]] = {ROLLING: Upgrade.roll, OFFLINE: Upgrade.replace_all}
+SCENARIOS = (ROLLING, OFFLINE, SWITCH, LOADS, CLICKHOUSE, STANDALONE)
+
+
+def supported_scenarios(releases: Releases) -> list[str]:
+    if releases.are_consecutive:
+        return list(SCENARIOS)
+
+    is_supported = {
+        ROLLING: False,
+        SWITCH: releases.can_replicate(),
+        LOADS: releases.can_replicate("--ordered"),
+        CLICKHOUSE: releases.can_replicate(CLICKHOUSE),
+    }
+    return [name for name in SCENARIOS if is_supported.get(name, True)]
+
+
+def upgrade_cluster(
+    servers: Servers, group: Group, releases: Releases, replace: Callable[[Upgrade], None]
+) -> None:
+    source, target = create_database(servers, POSTGRES), create_database(servers, POSTGRES)
+    engines = [(POSTGRES, MARIADB), (MARIADB, POSTGRES)] if releases.can_replicate() else []
+    print(f"the old programs create {len(engines)} pipelines with `kcctl replicate`")
+    copies = [Copy(servers, group, *pair) for pair in engines]
+    cluster = Upgrade(group, releases, source, copies)
+
+    with ExitStack() as writers:
+        for database in (source, *(copy.source for copy in copies)):
+            writers.enter_context(steady_writes(database))
+        cluster.prepare(target)
+        replace(cluster)
+
+    check_copy(source, target)
+    cluster.finish()
+    print("ok: the run and the copies are complete, and all connectors are healthy", flush=True)
+
+
+def run_scenario(name: str, servers: Servers, folder: Path, releases: Releases) -> None:
+    if name == CLICKHOUSE:
+        upgrade_clickhouse_copies(servers, folder, releases)
+    elif name == STANDALONE:
+        upgrade_standalone(servers, folder, releases.old, releases.new)
+    else:
+        with Group(servers.addresses["KAFKA_BOOTSTRAP"], folder) as group:
+            if name == SWITCH:
+                switch_pipelines(servers, group, releases)
+            elif name == LOADS:
+                upgrade_during_loads(servers, group, releases)
+            else:
+                upgrade_cluster(servers, group, releases, CLUSTER_UPGRADES[name])
 
 
 def upgrade(arguments: argparse.Namespace, folder: Path) -> None:
+    releases = Releases.from_folders(arguments.old, arguments.programs)
+    names = supported_scenarios(releases)
+    if arguments.only:
+        if arguments.only not in names:
+            raise CheckError(
+                f"the programs in {releases.old} support only these upgrades: {', '.join(names)}"
+            )
+        names = [arguments.only]
+
     servers = Servers(["kafka", POSTGRES, MARIADB, CLICKHOUSE])
-    engines = [(POSTGRES, MARIADB), (MARIADB, POSTGRES)] if can_replicate(arguments.old) else []
-    print(f"the old programs create {len(engines)} pipelines with `kcctl replicate`")
-    if arguments.only == SWITCH or (engines and not arguments.only):
-        print("\nswitch to the ordered format", flush=True)
-        with Group(servers.addresses["KAFKA_BOOTSTRAP"], folder / SWITCH) as group:
-            switch_pipelines(servers, group, arguments.old, arguments.programs)
-    if arguments.only == LOADS or (engines and not arguments.only and can_order(arguments.old)):
-        print("\nupgrade during loads", flush=True)
-        with Group(servers.addresses["KAFKA_BOOTSTRAP"], folder / LOADS) as group:
-            upgrade_during_loads(servers, group, arguments.old, arguments.programs)
-    if arguments.only == CLICKHOUSE or (
-        engines and not arguments.only and can_copy_to_clickhouse(arguments.old)
-    ):
-        print("\nupgrade of ClickHouse copies", flush=True)
-        upgrade_clickhouse_copies(servers, folder / CLICKHOUSE, arguments.old, arguments.programs)
-    if arguments.only in (None, STANDALONE):
-        print("\nupgrade of `towpath standalone`", flush=True)
-        upgrade_standalone(servers, folder / STANDALONE, arguments.old, arguments.programs)
-    for name in (name for name in SCENARIOS if arguments.only in (None, name)):
-        print(f"\n{name} upgrade", flush=True)
-        source, target = create_database(servers, POSTGRES), create_database(servers, POSTGRES)
-        with Group(servers.addresses["KAFKA_BOOTSTRAP"], folder / name) as group:
-            copies = [Copy(servers, group, *pair) for pair in engines]
-            cluster = Upgrade(group, arguments.old, arguments.programs, copies)
-            with ExitStack() as writers:
-                for database in (source, *(copy.source for copy in copies)):
-                    writers.enter_context(steady_writes(database))
-                cluster.prepare(source, target)
-                SCENARIOS[name](cluster)
-            check_copy(source, target)
-            cluster.finish()
-            print("ok: the run and the copies are complete, and all connectors are healthy", flush=True)
+    for name in names:
+        print(f"\nupgrade: {name}", flush=True)
+        run_scenario(name, servers, folder / name, releases)
 
 
 if __name__ == "__main__":
@@ -266,10 +338,8 @@ if __name__ == "__main__":
         description="Upgrades a cluster with CDC, schedules and a run in progress."
     )
     add = parser.add_argument
-    add("--from", dest="old", type=Path, required=True, metavar="DIR", help="the programs of the old version")
-    add(
-        "--only",
-        choices=[*SCENARIOS, SWITCH, LOADS, CLICKHOUSE, STANDALONE],
-        help="run only this kind of upgrade",
-    )
+    # `tests/run` supplies the default.
+    old_help = "the old programs (default: those of the previous release, which are built once)"
+    add("--from", dest="old", type=Path, metavar="DIR", help=old_help)
+    add("--only", choices=SCENARIOS, help="run only this kind of upgrade")
     run_test("upgrade", parser, upgrade)

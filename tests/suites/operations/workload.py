@@ -94,6 +94,21 @@ def jdbc_connection(url: str) -> dict[str, str]:
     }
 
 
+def jdbc_source(url: str, table: str, mode: str, prefix: str) -> dict[str, str]:
+    config = {
+        "connector.class": "io.confluent.connect.jdbc.JdbcSourceConnector",
+        "table.whitelist": table,
+        "mode": mode,
+        "poll.interval.ms": "200",
+        "topic.prefix": prefix,
+    }
+    if "incrementing" in mode:
+        config["incrementing.column.name"] = "id"
+    if "timestamp" in mode:
+        config["timestamp.column.name"] = "written"
+    return config | jdbc_connection(url)
+
+
 def jdbc_sink(url: str, topics: str) -> dict[str, str]:
     """Applies change events to tables with the names of their sources."""
     return {
