@@ -3,38 +3,13 @@
 //! and records match the Java JDBC connectors, but each database is accessed through a native client, without JDBC or a
 //! JVM.
 
-mod connector;
-mod cursor;
-mod fence;
-mod filter;
 mod keys;
-mod look_back;
-mod monitor;
-mod mysql;
-mod number;
-mod offset;
-mod outages;
-mod postgres;
-mod query;
-mod reader;
-mod reused_ids;
-mod rows;
-mod schema;
-mod session;
-mod settings;
 mod sink;
-mod sqlite;
-mod statement;
-mod table;
-mod task;
-mod types;
-mod unread;
-mod validation;
-mod work;
+mod source;
 
 use towpath_connect::{Plugin, PluginFactory};
 
-use crate::connector::JdbcSourceConnector;
+use crate::source::connector::JdbcSourceConnector;
 
 /// Which vendor's keys and defaults apply. Both share one implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

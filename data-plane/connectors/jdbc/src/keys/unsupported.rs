@@ -13,8 +13,9 @@ use towpath_sql_target::settings::is_used;
 use super::debezium::NEEDS_JAVA;
 use super::sink::{self, HOLDLOCK, TRIM_LOG, sink_definition};
 use super::{ATTEMPTS, BACKOFF, CONNECTION_PREFIX, PASSWORD, TIMEZONE, URL};
-use crate::sqlite::pragmas;
-use crate::{Flavour, session};
+use crate::Flavour;
+use crate::sink::sqlite_pragmas;
+use crate::source::session;
 
 const COMPLEX_TYPES: &str = "sql.complex.types.enable";
 
@@ -143,14 +144,14 @@ fn check_sqlite_sink(config: &ConfigMap) -> Vec<ConfigWarning> {
     else {
         return Vec::new();
     };
-    let ignored = pragmas::ignored(&connection.properties)
+    let ignored = sqlite_pragmas::ignored(&connection.properties)
         .into_iter()
         .map(|(name, supported)| {
             let message =
                 format!("this value of the connection property `{name}` is ignored; supported: {supported}");
             ConfigWarning::new(key_of(name, config), message)
         });
-    let format = pragmas::substituted_date_format(&connection.properties).map(|format| {
+    let format = sqlite_pragmas::substituted_date_format(&connection.properties).map(|format| {
         let message = format!("`date_string_format` is not supported: times are written as `{format}`");
         ConfigWarning::blocking(key_of("date_string_format", config), message)
     });

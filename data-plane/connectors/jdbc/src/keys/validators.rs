@@ -58,7 +58,7 @@ pub(super) fn topic_prefix(key: &str, value: &ConfigValue) -> Result<(), String>
 pub(super) fn column_mapping(key: &str, value: &ConfigValue) -> Result<(), String> {
     match value {
         ConfigValue::List(entries) => entries.iter().try_for_each(|entry| {
-            crate::settings::columns::parse_entry(entry)
+            crate::source::cursor_columns::parse_entry(entry)
                 .map(drop)
                 .map_err(|problem| invalid(key, value, &problem))
         }),

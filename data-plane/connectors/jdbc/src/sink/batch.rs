@@ -474,7 +474,7 @@ mod tests {
     use crate::sink::cell::Kind;
     use crate::sink::reading::{FieldType, Reading};
     use crate::sink::store::{Coupling, TargetColumn};
-    use crate::table::TableId;
+    use towpath_sql_client::table::TableId;
 
     fn step(action: Action, rows: &[(i64, usize)]) -> Step {
         let column = TargetColumn {

@@ -15,7 +15,7 @@ use super::settings::{SinkClass, SinkSettings};
 use super::task::JdbcSinkTask;
 use super::{offsets, validation, verify};
 use crate::Flavour;
-use crate::connector::warn_of_unknown;
+use crate::source::connector::warn_of_unknown;
 
 #[derive(Debug)]
 pub(crate) struct JdbcSinkConnector {

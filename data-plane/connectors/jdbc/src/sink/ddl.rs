@@ -1,9 +1,9 @@
 //! Builds `CREATE TABLE` and `ALTER TABLE` statements from record schemas.
 
-use towpath_connect::NullDefaults;
-use towpath_connect::Value;
+use towpath_connect::{NullDefaults, Value};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::table::TableId;
 
 use super::capacity::MYSQL_SCALE;
 use super::cell::{Cell, Kind};
@@ -11,9 +11,8 @@ use super::conversion;
 use super::layout::{Field, Layout};
 use super::reading::Clocks;
 use super::settings::SinkSettings;
+use super::sqlite_dates::DateClass;
 use super::text;
-use crate::sqlite::dates::DateClass;
-use crate::table::TableId;
 
 /// MySQL's limit on the total length of a key's columns, in characters.
 pub(crate) const MAX_KEY_CHARS: usize = 768;

@@ -153,7 +153,7 @@ fn name_problem(parsed: &ParsedConfig, config: &ConfigMap) -> Option<KeyError> {
     let database = JdbcUrl::parse(parsed.string(keys::URL)).ok()?.database;
     let mut formats = [own::COLLECTION_FORMAT, sink::TABLE_FORMAT].into_iter();
     let (key, format) = formats.find_map(|key| Some((key, config.get(key)?.trim())))?;
-    crate::table::parse_in_any_database(format, database).err()?;
+    towpath_sql_client::table::parse_in_any_database(format, database).err()?;
     let container = if database == Database::MySql {
         "DATABASE"
     } else {

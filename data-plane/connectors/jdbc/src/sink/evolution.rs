@@ -7,6 +7,7 @@ use towpath_connect::error::Chain;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
 use towpath_sql_client::mysql::algorithm::Algorithm;
+use towpath_sql_client::table::TableId;
 
 use super::capacity::Check;
 use super::cell::Kind;
@@ -16,7 +17,6 @@ use super::layout::{Field, Layout};
 use super::settings::{InsertMode, SinkSettings};
 use super::store::{Fallback, Store, TableColumn, TableFacts, UniqueKey};
 use super::writer::{self, Pass};
-use crate::table::TableId;
 
 /// The name of the MySQL user lock that tasks hold while they alter a table.
 const MYSQL_LOCK: &str = "'towpath.jdbc.sink.alter'";

@@ -8,12 +8,12 @@ use towpath_connect::error::Chain;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::stored::KEY_COMMENT;
+use towpath_sql_client::table::TableId;
 
 use super::layout::Layout;
 use super::settings::SinkSettings;
 use super::store::{Store, UniqueKey};
 use super::{evolution, tables};
-use crate::table::TableId;
 
 /// Whether the table's key follows the source's key. It does not with `pk.fields`: the key then changes with the sink's
 /// configuration, which causes no backfill.

@@ -8,8 +8,8 @@ use super::cell::{Cell, Kind};
 use super::reading::{Clocks, FieldType, Reading};
 use super::settings::{Fields, KeyMode};
 use super::source_types::{self, CopiedType};
+use super::sqlite_dates::DateClass;
 use super::store::{TableColumn, TableFacts};
-use crate::sqlite::dates::DateClass;
 
 const KAFKA_COLUMNS: [&str; 3] = ["__connect_topic", "__connect_partition", "__connect_offset"];
 

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 pub(crate) use towpath_sql_client::locks::{LockWait, is_timeout};
+use towpath_sql_client::table::TableId;
 
 use super::store::Store;
-use crate::table::TableId;
 
 /// The first long wait comes after this many timeouts, and lasts `FIRST_LONG_WAIT_SECONDS`. Both numbers then double.
 const FIRST_LONG_WAIT_AFTER: u32 = 4;

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use towpath_connector_kit::change_events::{self, SourceTable};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::table::{TableId, parse, parse_in_any_database};
 
 use super::layout::Layout;
 use super::settings::TableNames;
 use super::store::Store;
-use crate::table::{TableId, parse, parse_in_any_database};
 
 const TOPIC: &str = "${topic}";
 

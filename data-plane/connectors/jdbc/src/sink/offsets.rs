@@ -18,11 +18,11 @@ use towpath_connector_kit::change_events::TopicGaps;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
 use towpath_sql_client::stored::FENCED;
+use towpath_sql_client::table::TableId;
 
 use super::settings::SinkSettings;
 use super::store::{self, Store};
 use super::{plan, tables};
-use crate::table::TableId;
 use position::{Position, Stored};
 use table::{OffsetsTable, Row, Rows, UNWRITTEN};
 

@@ -12,11 +12,11 @@ use towpath_connect::{
     Finding, FindingKind, Severity, SinkRecord, SinkTaskContext, Topic, TopicPartition, TopicPartitionOffsets,
 };
 use towpath_connector_kit::{Backoff, Jitter};
+use towpath_sql_client::table::TableId;
 
 use self::dependency::Dependency;
 use super::offsets::partition_of;
 use super::settings::SinkSettings;
-use crate::table::TableId;
 
 /// The pauses between attempts, in which the table's readers and the other tables run undisturbed.
 pub(crate) const FIRST_PAUSE: Duration = Duration::from_secs(2);

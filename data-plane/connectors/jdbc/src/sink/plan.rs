@@ -8,6 +8,7 @@ use towpath_connect::{ConnectRecord, Schema, SchemaRef, SinkRecord, Topic};
 use towpath_connector_kit::change_events::{self, MERGED_TABLE_FIELD, SourceTable, Sources};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::table::TableId;
 
 use super::evolution::KeyMatch;
 use super::layout::{Layout, Shapes};
@@ -15,11 +16,10 @@ use super::new_columns::NewColumns;
 use super::settings::{InsertMode, KeyMode, SinkSettings};
 use super::source_types::retyping::Retyping;
 use super::source_types::{Arrival, SourceTypes};
+use super::sqlite_dates::DateClass;
 use super::store::{Store, Target};
 use super::tables::{self, Tables, Wanted};
 use super::{change, debezium, key_mark, naming};
-use crate::sqlite::dates::DateClass;
-use crate::table::TableId;
 
 /// The size of the cache, unless the assigned partitions need more.
 pub(crate) const MAX_PLANS: usize = 4096;

@@ -5,9 +5,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
+use towpath_sql_client::table::TableId;
 
 use super::store::{Store, TableFacts, UniqueKey};
-use crate::table::TableId;
 
 /// What the catalog had about a table.
 #[derive(Debug)]

@@ -20,6 +20,7 @@ use std::collections::HashMap;
 use towpath_connect::{ConnectRecord, SchemaRef};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
+use towpath_sql_client::table::TableId;
 
 use super::capacity::Capacity;
 use super::cell::Kind;
@@ -28,7 +29,6 @@ use super::layout::{Field, Layout};
 use super::reading::Reading;
 use super::settings::SinkSettings;
 use super::store::{Fallback, Store, TableColumn, TableFacts, UniqueKey};
-use crate::table::TableId;
 use history::{History, Sight, Version};
 use mapping::MySqlServer;
 use names::TypeName;

@@ -10,15 +10,16 @@ use towpath_sql_client::connection::OPEN_TIMEOUT;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::postgres::PostgresClient;
+use towpath_sql_client::table::TableId;
 
 use super::capacity::Check;
 use super::cell::{Cell, EncodedKey};
+use super::engines::mysql::MySqlStore;
+use super::engines::sqlite::SqliteStore;
 use super::layout::Origin;
 use super::reading::FieldType;
 use super::settings::SinkSettings;
 use super::source_types::limits::Limit;
-use crate::table::TableId;
-use crate::{mysql, sqlite};
 
 /// A column as the catalog describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -343,13 +344,13 @@ async fn open_without_timeout(settings: &SinkSettings) -> Result<Box<dyn Store>,
     let connection = &settings.connection;
     Ok(match connection.url.database {
         Database::MySql => {
-            let mut store = mysql::write::MySqlStore::open(connection).await?;
+            let mut store = MySqlStore::open(connection).await?;
             if settings.events.keeps_source_types {
                 store.use_neutral_session().await?;
             }
             Box::new(store)
         }
         Database::Postgres => Box::new(PostgresClient::open(connection).await?),
-        Database::Sqlite => Box::new(sqlite::write::SqliteStore::open(connection).await?),
+        Database::Sqlite => Box::new(SqliteStore::open(connection).await?),
     })
 }

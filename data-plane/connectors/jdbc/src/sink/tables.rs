@@ -8,6 +8,7 @@ use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
 use towpath_sql_client::mysql::algorithm::Algorithm;
 use towpath_sql_client::mysql::codes;
+use towpath_sql_client::table::TableId;
 
 use super::binding::{bind, check_types};
 use super::ddl::Ddl;
@@ -19,7 +20,6 @@ use super::naming::COLUMN_ADVICE;
 use super::prefetch::Prefetched;
 use super::settings::SinkSettings;
 use super::store::{Fallback, Store, TableFacts, Target, UniqueKey};
-use crate::table::TableId;
 
 /// The maximum number of `ALTER TABLE` attempts, which can fail when tasks add the same column concurrently.
 const ALTER_ATTEMPTS: usize = 3;

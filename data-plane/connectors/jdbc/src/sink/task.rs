@@ -18,6 +18,7 @@ use towpath_connect::{
 use towpath_connector_kit::TargetCheck;
 use towpath_connector_kit::change_events::may_seek_beginning;
 use towpath_sql_client::error::{DbError, Remedy};
+use towpath_sql_client::table::TableId;
 
 use self::missing_rows::MissingRows;
 use super::debezium::skipped_deletes::SkippedDeletes;
@@ -31,7 +32,6 @@ use super::settings::{InsertMode, SinkClass, SinkSettings};
 use super::store::{self, Store, WriteError};
 use super::tables::Tables;
 use super::writer::BatchError;
-use crate::table::TableId;
 
 /// Writes records to tables.
 pub(crate) struct JdbcSinkTask {

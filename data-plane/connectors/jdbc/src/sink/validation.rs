@@ -15,8 +15,8 @@ use super::debezium;
 use super::settings::{self, SinkClass, SinkSettings};
 use super::store;
 use crate::keys::{self, sink};
-use crate::session;
-use crate::validation::can_connect;
+use crate::source::session;
+use crate::source::validation::can_connect;
 use targets::Findings;
 
 /// Adds validation errors to the results, and returns the warnings.

@@ -22,14 +22,14 @@ use towpath_sql_client::error::DbError;
 
 use super::batch;
 use super::cell::Cell;
+use super::engines::mysql::verify::MySqlTarget;
+use super::engines::postgres::verify::PostgresTarget;
+use super::engines::sqlite::verify::SqliteTarget;
 use super::naming;
 use super::plan::{self, MAX_PLANS, Plan, Plans, RejectionReason};
 use super::settings::{InsertMode, KeyMode, SinkSettings};
 use super::source_types::Arrival;
 use super::store::{Action, Target};
-use crate::mysql::write::verify::MySqlTarget;
-use crate::postgres::write::verify::PostgresTarget;
-use crate::sqlite::write::verify::SqliteTarget;
 use expected::{Binding, Expected};
 use session::TargetSession;
 use table::ComparedTable;

@@ -7,9 +7,9 @@ use towpath_connect::{ConnectorError, Topic};
 use towpath_java_time::zone::Zone;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::table::TableId;
 
 use super::store::{Part, Step, Store, WriteError};
-use crate::table::TableId;
 
 /// The reason that a write was aborted.
 #[derive(Debug)]

@@ -2,9 +2,9 @@
 
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::table::TableId;
 
 use crate::sink::store::Store;
-use crate::table::TableId;
 
 /// Builds the query that lists the schemas with a writable table of this name, and whether `search_path` resolves to
 /// each. The order is that of the JDBC driver: by the name of the table type, and then by schema.

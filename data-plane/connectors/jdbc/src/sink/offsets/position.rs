@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use towpath_connect::sink::TopicChange;
+use towpath_sql_client::table::TableId;
 
 use super::table::{Row, UNWRITTEN};
-use crate::table::TableId;
 
 /// Which of a partition's records the target holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use towpath_connect::{SinkRecord, SinkTaskContext, TopicPartition};
 use towpath_connector_kit::change_events;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::table::TableId;
 
 use super::note::Note;
 use super::table::{OffsetsTable, Row, Rows};
@@ -14,7 +15,6 @@ use super::{Offsets, StoredOffsets, partition_of};
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::Store;
 use crate::sink::{plan, tables};
-use crate::table::TableId;
 
 /// The note of a partition whose records an older worker has written without naming their table.
 const UNWATCHED: &str = "unwatched";

@@ -11,12 +11,13 @@ use towpath_connect::{ConnectorError, Finding, FindingKind, Severity, TopicParti
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
 use towpath_sql_client::stored::{FENCED, PLAIN, stored_name};
+use towpath_sql_client::table::{self, TableId};
 
 use crate::keys::sink::OFFSETS_TABLE;
 use crate::sink::locks::LockWait;
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::Store;
-use crate::table::{self, TableId};
+use crate::source::table::{join, parse_list};
 
 /// The offset of a partition for which nothing has been written yet.
 pub(super) const UNWRITTEN: i64 = -1;
@@ -248,10 +249,7 @@ impl OffsetsTable {
         let row = Row {
             next: next.parse().ok()?,
             topic_id: id.strip_suffix(&format!("@{next}")).map(str::to_owned),
-            tables: table::parse_list(tables, self.database)
-                .into_iter()
-                .flatten()
-                .collect(),
+            tables: parse_list(tables, self.database).into_iter().flatten().collect(),
         };
         Some((partition, row))
     }
@@ -380,7 +378,7 @@ impl OffsetsTable {
         }
 
         let id = row.topic_id.as_ref().map(|id| format!("{id}@{next}"));
-        let tables = table::join(&row.tables.iter().cloned().collect::<Vec<_>>(), self.database);
+        let tables = join(&row.tables.iter().cloned().collect::<Vec<_>>(), self.database);
         let [id, tables] = [id.unwrap_or_default(), tables].map(|text| self.database.literal(&text));
         vec![next, id, tables]
     }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_connect::{Finding, FindingKind, Severity, TopicPartition};
+use towpath_sql_client::table::TableId;
 
 use crate::sink::retries::Retries;
-use crate::table::TableId;
 
 /// The pause before the first retry, which doubles with each. The other row usually arrives within milliseconds.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);

@@ -3,10 +3,11 @@
 
 use std::collections::{HashMap, HashSet};
 
+use towpath_sql_client::table::TableId;
+
 use super::Arrival;
 use crate::sink::cell::Kind;
 use crate::sink::layout::Layout;
-use crate::table::TableId;
 
 /// What an event tells about the type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_connect::SinkRecord;
 use towpath_connector_kit::change_events;
+use towpath_sql_client::table::TableId;
 
 use super::retyping::Retyping;
-use crate::table::TableId;
 
 /// The shortest pause in backfill rows that is treated as the end of the backfill, because no event marks the end.
 const MIN_PAUSE: Duration = Duration::from_secs(2);

@@ -4,6 +4,7 @@
 use towpath_connect::error::Chain;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
+use towpath_sql_client::table::TableId;
 
 use super::history::{History, Sight, Version};
 use super::names::{self, TypeName};
@@ -13,7 +14,6 @@ use crate::sink::capacity::Capacity;
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::{Fallback, Store, TableColumn};
 use crate::sink::{evolution, key_mark, tables};
-use crate::table::TableId;
 
 /// The alterations that an event needs.
 #[derive(Clone, Debug)]

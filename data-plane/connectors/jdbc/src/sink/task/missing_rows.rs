@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use towpath_connect::{
     Finding, FindingKind, Gap, GapScope, Severity, SinkRecord, SinkTaskContext, TopicPartition,
 };
+use towpath_sql_client::table::TableId;
 
 use crate::sink::cell::EncodedKey;
 use crate::sink::offsets::note::Note;
 use crate::sink::offsets::partition_of;
 use crate::sink::store::{Action, Part, Step};
-use crate::table::TableId;
 
 const KNOWN_KEYS: &str = "missing-rows";
 const UNKNOWN_KEYS: &str = "untracked-missing-rows";

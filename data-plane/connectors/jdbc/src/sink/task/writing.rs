@@ -7,20 +7,19 @@ use std::time::Duration;
 use towpath_connect::{ConnectorError, Result, SinkRecord, SinkTaskContext, Topic};
 use towpath_connector_kit::change_events::{self, Operation};
 use towpath_sql_client::error::{DbError, Remedy};
+use towpath_sql_client::table::TableId;
 
 use super::Started;
 use crate::sink::batch::{Batch, Order, Refused};
 use crate::sink::evolution::{self, Alteration};
-use crate::sink::isolation;
 use crate::sink::locks::{self, LockWait};
 use crate::sink::offsets::{self, NextOffsets, Offsets};
 use crate::sink::plan::{self, Plan, Precondition, RejectionReason};
 use crate::sink::prefetch::Prefetched;
 use crate::sink::settings::InsertMode;
 use crate::sink::store::{Coupling, Part, Step, Store, Target, WriteError};
-use crate::sink::tables;
 use crate::sink::writer::{self, BatchError, Pass};
-use crate::table::TableId;
+use crate::sink::{isolation, tables};
 
 /// How many times a batch may be retried immediately because one of its tables was altered.
 const MAX_REWRITES: usize = 3;

@@ -6,11 +6,11 @@ use towpath_connect::error::Chain;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
 use towpath_sql_client::mysql::codes;
+use towpath_sql_client::table::TableId;
 
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::{Descriptions, Fallback, Store, TableFacts};
 use crate::sink::{key_mark, naming, tables};
-use crate::table::TableId;
 
 const MYSQL_FOREIGN_KEYS: &str = "SELECT constraint_name, constraint_schema, table_name, unique_constraint_schema, \
      referenced_table_name, DATABASE() FROM information_schema.referential_constraints WHERE @@foreign_key_checks";
@@ -65,8 +65,8 @@ pub(super) async fn check(
         naming::check_table(&table, database).map(|()| (table, true))
     });
     let offsets = settings.offsets_table.iter();
-    let offsets =
-        offsets.map(|name| crate::table::parse(name, database, current).map(|table| (table, false)));
+    let offsets = offsets
+        .map(|name| towpath_sql_client::table::parse(name, database, current).map(|table| (table, false)));
     let tables: Vec<Result<(TableId, bool), String>> = copies.chain(offsets).collect();
 
     if database == Database::Postgres {

@@ -5,12 +5,12 @@ use async_trait::async_trait;
 use towpath_connect::Value;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, RowError};
+use towpath_sql_client::table::TableId;
 
 use super::values::Rounding;
 use crate::sink::cell::Cell;
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::{Part, Store, TargetColumn, UniqueKey};
-use crate::table::TableId;
 
 /// The memory that a cell of a `TargetRow` takes, besides its text or bytes.
 const CELL_BYTES: usize = 64;

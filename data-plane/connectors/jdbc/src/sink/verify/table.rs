@@ -8,6 +8,7 @@ use towpath_connect::Value;
 use towpath_connect::verify::{RowKey, TargetRow};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::table::TableId;
 
 use super::expected::{Binding, Comparison};
 use super::session::{ColumnType, Page, Role, TargetSession};
@@ -18,7 +19,6 @@ use crate::sink::layout::{Field, Layout};
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts, Target, TargetColumn, UniqueKey};
 use crate::sink::tables::{Wanted, has_rows};
-use crate::table::TableId;
 
 /// The size at which a page of a scan is cut off. Pages aim for half of it, because the rows beyond it are read twice.
 const MAX_PAGE_BYTES: usize = 4 << 20;
