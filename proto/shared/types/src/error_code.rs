@@ -1,4 +1,4 @@
-//! The codes of the errors that a client acts on, so that no program depends on the wording of a message.
+//! The codes of the errors that a caller acts on, so that no program depends on the wording of a message.
 
 /// Identifies an error more precisely than its HTTP or gRPC status. The names are part of the API, and never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,10 @@ pub enum ErrorCode {
     NeedsKafka,
     /// A database asked for a password, or rejected the login.
     NeedsPassword,
+    /// A setting names a host that is not on the worker's or the tenant's allowlist.
+    ForbiddenHost,
+    /// A Kafka client's JAAS entry lacks an option that its login needs.
+    MissingCredentials,
     /// A code of a later release.
     Unrecognized,
 }
@@ -36,7 +40,10 @@ impl ErrorCode {
     /// Kafka Connect's fields, because its clients may reject others.
     pub const HEADER: &'static str = "towpath-error-code";
 
-    const KNOWN: [Self; 12] = [
+    /// The header and metadata key that repeats the fix at the end of an error's message, in percent-encoded UTF-8.
+    pub const FIX_HEADER: &'static str = "towpath-error-fix";
+
+    const KNOWN: [Self; 14] = [
         Self::AlreadyExists,
         Self::ConcurrentChange,
         Self::RunRejected,
@@ -49,6 +56,8 @@ impl ErrorCode {
         Self::ResourceInUse,
         Self::NeedsKafka,
         Self::NeedsPassword,
+        Self::ForbiddenHost,
+        Self::MissingCredentials,
     ];
 
     /// Parses a received code. Returns `None` for an empty name, which means that the error has no code.
@@ -71,6 +80,8 @@ impl ErrorCode {
             Self::ResourceInUse => "resource-in-use",
             Self::NeedsKafka => "needs-kafka",
             Self::NeedsPassword => "needs-password",
+            Self::ForbiddenHost => "forbidden-host",
+            Self::MissingCredentials => "missing-credentials",
             Self::Unrecognized => "unrecognized",
         }
     }
@@ -83,7 +94,8 @@ mod tests {
     #[test]
     fn released_names_stay() {
         let released = "already-exists concurrent-change run-rejected verification-rejected no-worker unknown-class \
-                        unknown-route missing-role over-quota resource-in-use needs-kafka needs-password";
+                        unknown-route missing-role over-quota resource-in-use needs-kafka needs-password \
+                        forbidden-host missing-credentials";
         let parsed: Vec<_> = released.split(' ').filter_map(ErrorCode::from_name).collect();
         assert_eq!(parsed, ErrorCode::KNOWN);
     }
