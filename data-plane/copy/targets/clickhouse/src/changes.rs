@@ -1,6 +1,8 @@
 //! Turns changes into inserts. All changes of a table in one `Write` become one insert, so that readers see
 //! them together.
 
+mod bounds;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -12,10 +14,10 @@ use towpath_copy::sink::{Mark, Place, RowSet, TableFault};
 use crate::client::{Client, Request};
 use crate::errors::{ForTable, MISSING_ROW, Result, diverged};
 use crate::history;
-use crate::inserts::{Change, Insert, Origin, encode_row};
 use crate::lookup::find_keyless_rows;
 use crate::session::Session;
 use crate::storage::Storage;
+use crate::writer::inserts::{Change, Insert, Origin, encode_row};
 
 impl Session {
     pub(crate) async fn write(&mut self, sets: &[RowSet]) -> Result<()> {

@@ -18,11 +18,10 @@ use crate::catalog::{Catalog, Columns};
 use crate::client::{Client, Request};
 use crate::dialect::stem;
 use crate::errors::{ForTable, RequestError, Result};
-use crate::inserts::{Change, history_insert};
-use crate::scales;
 use crate::session::Session;
 use crate::sql::{identifier, list, literal};
-use crate::storage::{DURABILITY, Field, Storage};
+use crate::storage::{DURABILITY, Field, Storage, scales};
+use crate::writer::inserts::{Change, history_insert};
 
 const DELETED_AT: &str = "_towpath_deleted_at";
 /// The column that says whether the view shows a row. See [`hiding`] and [`Session::undo_kept_appends`].

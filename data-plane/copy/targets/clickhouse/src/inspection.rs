@@ -1,5 +1,9 @@
 //! Detects outside changes to the copy, drops unused tables and columns, and adapts the pace to the server's merges.
 
+pub(crate) mod cleanup;
+mod user_views;
+pub(crate) mod views;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +13,12 @@ use towpath_copy::sink::{Inspection, Place, Role};
 
 use crate::catalog::{Catalog, Columns};
 use crate::errors::{EMPTIED, MISSING_ROW, Result, diverged};
+use crate::history;
 use crate::session::Session;
 use crate::settings::LAYOUTS;
 use crate::sql::identifier;
 use crate::storage::{LOAD_PREFIX, Storage};
-use crate::{additions, history};
+use crate::tables::additions;
 
 pub(crate) const STORAGE_LOST: &str = "its table was dropped or replaced in the target";
 /// The highest part count that a table has while merges keep up. By default, the server delays inserts at 1,000 parts

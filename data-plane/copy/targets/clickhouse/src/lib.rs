@@ -6,39 +6,30 @@
 //! publishing, renaming and dropping can be rolled back. Inserts cannot, but most are safe to replay. Before one that is
 //! not, the sink stores a [`Mark`].
 
-mod additions;
-mod alterations;
-mod bounds;
 mod catalog;
 mod changes;
-mod cleanup;
 mod client;
 mod dialect;
 mod errors;
 mod history;
-mod inserts;
 mod inspection;
 mod journal;
 mod layouts;
 mod lookup;
 mod numbers;
 mod plugin;
-mod positions;
 mod rows;
-mod scales;
 mod server;
 mod session;
 mod settings;
 mod sql;
 mod state;
 mod storage;
-mod switches;
 mod tables;
-mod user_views;
 mod validation;
 mod values;
 mod verify;
-mod views;
+mod writer;
 
 use std::fmt;
 use std::sync::Arc;

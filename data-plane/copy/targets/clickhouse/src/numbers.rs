@@ -3,7 +3,7 @@
 //! ClickHouse does not check products, quotients and sums for overflow if a decimal has over 18 digits. It computes with
 //! 38 digits, or with 76 for a wider column. A product has the scales of all its factors, and is refused only if they
 //! alone exceed those digits. Dividing an integer by a decimal needs as many digits as a product of two, and is never
-//! refused. Queries see the types that [`crate::scales`] chooses.
+//! refused. Queries see the types that [`crate::storage::scales`] chooses.
 
 use towpath_connect::{ConfigWarning, Finding, FindingKind, Severity};
 use towpath_copy::keys::CASTS;
@@ -13,8 +13,8 @@ use towpath_copy::translation::{Checked, Rules};
 use crate::client::Client;
 use crate::dialect::column_type;
 use crate::errors::RequestError;
-use crate::scales::{Digits, count_digits, shown_type};
 use crate::sql::list;
+use crate::storage::scales::{Digits, count_digits, shown_type};
 use crate::storage::{Field, Storage};
 use crate::values::Scalar;
 

@@ -11,15 +11,15 @@ use towpath_copy::messages::{LoadRows, Problem};
 use towpath_copy::sink::{Action, FaultKind, Mark, Place, TargetError};
 
 use crate::catalog::{Catalog, Columns};
-use crate::cleanup::Cleanup;
 use crate::client::{Client, Request};
 use crate::errors::{ForTable, Result, diverged};
-use crate::inserts::Insert;
+use crate::inspection::cleanup::Cleanup;
+use crate::inspection::views::ViewChecks;
 use crate::inspection::{STORAGE_LOST, damage};
 use crate::journal::{self, Trim};
 use crate::state::State;
 use crate::storage::Storage;
-use crate::views::ViewChecks;
+use crate::writer::inserts::Insert;
 
 /// The most inserts in flight. The next insert is encoded meanwhile.
 const MAX_INSERTS: usize = 4;

@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::client::{Client, Request};
 use crate::errors::{FENCED, Result, guard};
-use crate::scales::DigitsById;
+use crate::storage::scales::DigitsById;
 use crate::storage::{DURABILITY, Storage};
 use crate::values::encode_string;
 

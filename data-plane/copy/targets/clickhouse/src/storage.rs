@@ -3,6 +3,9 @@
 //! A storage and its columns keep their first names, so that users' materialized views survive renames. A keyless
 //! table is ordered by `_row`, a unique number, which keeps its parts from overlapping while it is only appended to.
 
+pub(crate) mod positions;
+pub(crate) mod scales;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
@@ -10,12 +13,12 @@ use serde_json::{Value, json};
 use towpath_copy::messages::{Column, Table};
 use uuid::Uuid;
 
+use self::positions::Layout;
+use self::scales::Digits;
 use crate::catalog::Dependent;
 use crate::client::Client;
 use crate::dialect::{column_type, unused_name, view_name};
 use crate::lookup::{key_digest, reference_digest, row_digest};
-use crate::positions::Layout;
-use crate::scales::Digits;
 use crate::sql::{identifier, list, literal};
 use crate::values::ColumnType;
 

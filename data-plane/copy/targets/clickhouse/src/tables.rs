@@ -1,9 +1,12 @@
 //! Creates storages, and plans which ones become visible under which names. Readers notice nothing before the commit.
 
+pub(crate) mod additions;
+mod alterations;
+mod switches;
+
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{FaultKind, Place, Publication, Role};
 
-use crate::additions;
 use crate::dialect::{stem, unused_name, view_name};
 use crate::errors::{ForTable, Result, diverged};
 use crate::inspection::loss;

@@ -16,10 +16,10 @@ use crate::catalog::{Catalog, Columns};
 use crate::client::Client;
 use crate::dialect::{column_type, view_name};
 use crate::rows::Rows;
-use crate::scales::can_show;
 use crate::server;
 use crate::sql::identifier;
 use crate::state::State;
+use crate::storage::scales::can_show;
 
 struct Reader {
     client: Arc<Client>,

@@ -8,10 +8,10 @@ use towpath_copy::sink::{FaultKind, Place};
 use crate::catalog::Catalog;
 use crate::client::Client;
 use crate::errors::{ForTable, RequestError, Result};
-use crate::positions::TTL_START;
 use crate::settings::LAYOUTS;
 use crate::sql::{identifier, list, literal};
 use crate::storage::Storage;
+use crate::storage::positions::TTL_START;
 
 /// The settings that are fixed at a table's creation, and that the sink has therefore chosen.
 const FIXED_SETTINGS: [&str; 3] = [

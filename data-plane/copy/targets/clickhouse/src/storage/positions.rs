@@ -11,13 +11,13 @@ use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::messages::Table;
 use towpath_copy::sink::Place;
 
+use super::{Field, Storage};
 use crate::errors::{ForTable, Result};
-use crate::inserts::{Change, encode_row};
 use crate::lookup::{key_condition, selection};
 use crate::rows::Rows;
 use crate::session::Session;
 use crate::sql::list;
-use crate::storage::{Field, Storage};
+use crate::writer::inserts::{Change, encode_row};
 
 /// The start of the TTL rule for a layout, by which it differs from a user's.
 pub(crate) const TTL_START: &str = "toDateTime(least(greatest(ifNull(";

@@ -1,7 +1,7 @@
 //! Finds the users' views that truncate decimals.
 //!
 //! ClickHouse fixes the types of a view's columns when the view is created, and casts every result to them. After
-//! [`crate::scales`] has raised a scale, an older view on the copy's view therefore cuts off the new places. The server
+//! [`crate::storage::scales`] has raised a scale, an older view on the copy's view therefore cuts off the new places. The server
 //! does not list a view's dependents, so the candidates are the views whose SQL has the name of an affected view.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +15,8 @@ use crate::client::Client;
 use crate::errors::RequestError;
 use crate::history;
 use crate::numbers::MAX_PRECISION;
-use crate::scales::MIN_SHOWN_SCALE;
 use crate::session::Session;
+use crate::storage::scales::MIN_SHOWN_SCALE;
 use crate::storage::{STORAGE_COMMENT, Storage};
 
 /// How long the stream waits while the server derives the types of one view.

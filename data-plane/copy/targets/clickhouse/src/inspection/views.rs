@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_connect::{Finding, FindingKind, Severity};
 
+use super::user_views::UserViews;
 use crate::catalog::Catalog;
 use crate::dialect::stem;
 use crate::errors::{RequestError, Result};
@@ -14,7 +15,6 @@ use crate::numbers;
 use crate::session::Session;
 use crate::sql::{identifier, literal};
 use crate::storage::{STORAGE_COMMENT, Storage};
-use crate::user_views::UserViews;
 
 /// The number of views that one inspection queries. Inspections block the stream, so the views take turns.
 const VIEWS_PER_INSPECTION: usize = 10;

@@ -23,6 +23,7 @@ use towpath_copy::cells::Cells;
 use towpath_copy::keys::CASTS;
 use towpath_copy::sink::{Place, Role};
 
+use super::{Field, Storage, index_name};
 use crate::catalog::{Catalog, Columns};
 use crate::client::Client;
 use crate::errors::{RequestError, Result};
@@ -30,7 +31,6 @@ use crate::history;
 use crate::numbers::{CHECKED_PRECISION, DEFAULT_SCALE, MAX_PRECISION, MEDIUM_PRECISION};
 use crate::session::Session;
 use crate::sql::list;
-use crate::storage::{Field, Storage, index_name};
 use crate::values::{ColumnType, Scalar};
 
 /// The largest scale that a view shows regardless of the values.

@@ -1,0 +1,3 @@
+//! Writes rows to the storages.
+
+pub(crate) mod inserts;
