@@ -9,7 +9,8 @@ use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::resource::CreatedResource;
 use towpath_connect::verify::RowReader;
 use towpath_connect::{
-    ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
+    ConfigDef, ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector,
+    SourceTask,
 };
 
 use crate::catalog::resources;
@@ -19,7 +20,16 @@ use crate::debezium::task::PostgresTask;
 use crate::ordered::{self, OrderedTask};
 use crate::server::position::Position;
 use crate::settings::Settings;
-use crate::{claims, validation};
+use crate::validation::{self, Validation};
+use crate::{claims, keys};
+
+/// The keys, with the claims and the warnings about driver properties.
+pub(crate) fn definition() -> ConfigDef {
+    keys::definition()
+        .claim_with(claims::claims)
+        .probe_claims_with(|config| Box::pin(claims::probe(config)))
+        .warn_with(validation::property_warnings)
+}
 
 #[derive(Default)]
 pub(crate) struct PostgresConnector {
@@ -89,7 +99,8 @@ impl SourceConnector for PostgresConnector {
     async fn stop(&mut self) {}
 
     fn new_task(&self) -> Box<dyn SourceTask> {
-        Box::new(CaptureTask::<PostgresTask>::new(()).or_ordered(|| Box::<OrderedTask>::default()))
+        let task = CaptureTask::<PostgresTask>::new(&Validation);
+        Box::new(task.or_ordered(|| Box::new(OrderedTask::new(&Validation))))
     }
 
     fn task_class(&self) -> &'static str {

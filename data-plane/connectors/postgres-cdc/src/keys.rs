@@ -1,5 +1,7 @@
 //! The connector's configuration keys.
 
+pub(crate) mod ordered;
+
 use towpath_cdc::keys::{Defaults, NEEDS_JAVA, login};
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
@@ -9,6 +11,10 @@ use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, long, optio
 pub(crate) const DEFAULT_PORT: u16 = 5432;
 pub(crate) const DEFAULT_SLOT: &str = "debezium";
 pub(crate) const DEFAULT_PUBLICATION: &str = "dbz_publication";
+
+pub(crate) const RETENTION_KEY: &str = "slot.retention.warning.bytes";
+pub(crate) const TRUNCATE_KEY: &str = "snapshot.truncate";
+pub(crate) const TRIGGER_KEY: &str = "publication.identity.trigger";
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Postgres;
@@ -30,13 +36,10 @@ pub(crate) fn definition() -> ConfigDef {
     )
     .define_all(replication())
     .define_all(content())
-    .define_all(crate::settings::ordered::keys())
-    .warn_with(crate::settings::ordered::key_warnings)
+    .define_all(ordered::keys())
+    .warn_with(ordered::key_warnings)
     .pass_through("database.")
-    .pass_through("driver.")
-    .claim_with(crate::claims::claims)
-    .probe_claims_with(|config| Box::pin(crate::claims::probe(config)))
-    .warn_with(crate::validation::property_warnings);
+    .pass_through("driver.");
     unsupported().into_iter().fold(definition, ConfigDef::unsupported)
 }
 
@@ -85,7 +88,7 @@ fn replication() -> Vec<ConfigKey> {
         ),
         flag("slot.failover", false)
             .doc("Whether a new slot is synchronized to standby servers (PostgreSQL 17 and later)."),
-        long(crate::settings::RETENTION_KEY, 1 << 30)
+        long(RETENTION_KEY, 1 << 30)
             .valid(Validator::AtLeast(0))
             .low()
             .doc(
@@ -103,7 +106,7 @@ fn replication() -> Vec<ConfigKey> {
             &["all_tables", "filtered", "no_tables", "disabled"],
         )
         .doc("How a missing publication is created. `filtered` also keeps it equal to the captured tables."),
-        flag(crate::catalog::identity_trigger::KEY, false).doc(
+        flag(TRIGGER_KEY, false).doc(
             "Whether validation requires the event trigger that keeps replica identities, and offers its SQL (PostgreSQL 13 and later).",
         ),
         flag("publish.via.partition.root", false)
@@ -164,7 +167,7 @@ fn content() -> Vec<ConfigKey> {
         text("snapshot.locking.mode", "none")
             .low()
             .doc("With `shared`, a snapshot locks its tables against schema changes."),
-        ConfigKey::boolean(crate::settings::TRUNCATE_KEY).default_null().low().doc(
+        ConfigKey::boolean(TRUNCATE_KEY).default_null().low().doc(
             "Whether an initial snapshot begins with a truncate event for each table, except a first one that creates \
              the publication. Needs uncompacted topics with one partition. By default, only when a source of \
              `kcctl replicate` starts over.",

@@ -20,11 +20,9 @@ mod tables;
 mod task;
 pub(crate) mod verify;
 
-pub(crate) use self::checks::Moment;
-pub(crate) use self::connect::{NEEDS_PRIMARY, prepare_session};
+pub(crate) use self::connect::NEEDS_PRIMARY;
 pub(crate) use self::definitions::{Definitions, Flaw, FlawKind};
-pub(crate) use self::offset::{Offset, check_offset};
+pub(crate) use self::offset::check_offset;
+pub(crate) use self::tables::stored_bytes;
 pub(crate) use self::task::OrderedTask;
 
-/// The name prefix of the schemas in which an ordered sink keeps its state and its staging tables.
-pub(crate) const SINK_SCHEMA_PREFIX: &str = "_towpath_";

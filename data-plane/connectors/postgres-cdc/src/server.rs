@@ -2,6 +2,7 @@
 //! positions in the log.
 
 pub(crate) mod backlog;
+pub(crate) mod checks;
 pub(crate) mod database;
 pub(crate) mod feed;
 pub(crate) mod history;

@@ -11,12 +11,8 @@ use towpath_connector_kit::{SettingError, Values};
 use towpath_copy::conditions::Conditions;
 use towpath_postgres_types::{Catalog, KeyChoice, TypeOptions, UnknownTypes};
 
-use self::ordered::OrderedSettings;
-use crate::keys::Postgres;
-use crate::ordered::SINK_SCHEMA_PREFIX;
-
-pub(crate) const RETENTION_KEY: &str = "slot.retention.warning.bytes";
-pub(crate) const TRUNCATE_KEY: &str = "snapshot.truncate";
+use self::ordered::{OrderedSettings, SINK_SCHEMA_PREFIX};
+use crate::keys::{Postgres, RETENTION_KEY, TRIGGER_KEY, TRUNCATE_KEY};
 
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -328,7 +324,7 @@ impl PublicationSettings {
             },
             is_via_root: values.flag(VIA_ROOT),
             keeps_partition_names: values.given.contains_key(VIA_ROOT) && !values.flag(VIA_ROOT),
-            requires_trigger: values.flag(crate::catalog::identity_trigger::KEY),
+            requires_trigger: values.flag(TRIGGER_KEY),
             replica_identities: entries.map(replica_identity).collect::<Result<_, _>>()?,
         })
     }

@@ -20,7 +20,7 @@ use futures::future::OptionFuture;
 use futures::join;
 use towpath_cdc::TableId;
 use towpath_cdc::validation::{
-    Checks, Findings, MAX_LISTED, Recommended, ServerFindings, limit_start_checks,
+    CheckSchedule, Checks, Findings, MAX_LISTED, Recommended, ServerFindings, limit_start_checks,
 };
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::{ConfigMap, ConnectorError};
@@ -34,8 +34,9 @@ use self::script::Script;
 use self::server::{INSUFFICIENT_PRIVILEGE, Server, TOO_MANY_CONNECTIONS};
 use self::tables::{Table, Tables};
 use crate::keys::Postgres;
-use crate::ordered::{Definitions, prepare_session};
-use crate::server::database::joined;
+use crate::ordered::Definitions;
+use crate::server::checks::ServerChecks;
+use crate::server::database::{joined, prepare_ordered_session};
 use crate::server::history::origin;
 use crate::settings::Settings;
 
@@ -57,28 +58,48 @@ pub(crate) async fn validate(
     let settings = Settings::read(&Values::from_results(Postgres, config, results));
     match settings {
         Ok(settings) => check(&settings, config, Purpose::Validation, &mut findings).await,
-        Err(error) => findings.error(&error.key, error.message),
+        Err(error) => findings.error(&error.key, error.to_string()),
     }
     findings.report(results, recommended)
 }
 
-/// Logs the findings when a task starts, because the server may have changed since the validation.
-pub(crate) async fn log_findings(settings: &Settings, config: &ConfigMap) -> ServerFindings {
-    let mut findings = Findings::default();
-    let purpose = match settings.ordered {
-        Some(_) => Purpose::Running,
-        None => Purpose::Validation,
-    };
-    // After a timeout, the findings up to that point are logged.
-    limit_start_checks(Box::pin(check(settings, config, purpose, &mut findings))).await;
-    findings.log()
+/// Runs this module's checks for a task.
+pub(crate) struct Validation;
+
+#[async_trait]
+impl ServerChecks for Validation {
+    async fn log_findings(&self, settings: &Settings, config: &ConfigMap) -> ServerFindings {
+        let mut findings = Findings::default();
+        let purpose = match settings.ordered {
+            Some(_) => Purpose::Running,
+            None => Purpose::Validation,
+        };
+        // After a timeout, the findings up to that point are logged.
+        limit_start_checks(Box::pin(check(settings, config, purpose, &mut findings))).await;
+        findings.log()
+    }
+
+    async fn run_due(
+        &self,
+        schedule: &mut CheckSchedule,
+        connection: &mut Connection,
+        settings: &Settings,
+        config: &ConfigMap,
+    ) -> Result<(), ConnectorError> {
+        let mut checks = RunningChecks {
+            connection,
+            settings,
+            config,
+        };
+        schedule.run_due(&mut checks).await
+    }
 }
 
 /// The checks that a running task repeats.
-pub(crate) struct RunningChecks<'a> {
-    pub(crate) connection: Connection,
-    pub(crate) settings: &'a Settings,
-    pub(crate) config: &'a ConfigMap,
+struct RunningChecks<'a> {
+    connection: &'a mut Connection,
+    settings: &'a Settings,
+    config: &'a ConfigMap,
 }
 
 #[async_trait]
@@ -111,7 +132,7 @@ impl Checks for RunningChecks<'_> {
     }
 
     async fn check_tables(&mut self, findings: &mut Findings) -> Result<(), ConnectorError> {
-        let connection = &mut self.connection;
+        let connection = &mut *self.connection;
         let settings = self.settings;
         let tables = Tables::read(connection, settings).await?;
         patterns::check_tables(&tables, settings, self.config, findings);
@@ -174,7 +195,7 @@ impl Checks for RunningChecks<'_> {
 
     async fn check_settings(&mut self, findings: &mut Findings) -> Result<(), ConnectorError> {
         check_connected(
-            &mut self.connection,
+            self.connection,
             self.settings,
             self.config,
             Purpose::Running,
@@ -194,13 +215,6 @@ enum Purpose {
 
 /// The outcome of a replication login: the row that identifies the server.
 type Login = Result<Option<Tuple>, Error>;
-
-/// An SQL comment with which a running task marks its queries. Validation is not told whether a connector is new, so
-/// this is how it recognizes that the reader of an active slot is the connector itself.
-pub(crate) fn session_tag(settings: &Settings) -> String {
-    let prefix = settings.common.naming.prefix.as_str().replace('*', "");
-    format!("/* slot.name={} topic.prefix={prefix} */", settings.slot.name)
-}
 
 /// Warns about driver properties that have no effect. Needs no connection.
 pub(crate) fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
@@ -361,7 +375,7 @@ async fn check_ordered(
     mut script: Script,
     findings: &mut Findings,
 ) -> Result<(), ConnectorError> {
-    prepare_session(connection).await?;
+    prepare_ordered_session(connection).await?;
     let (publication, risks, definitions) = join!(
         publication::Publication::read(connection, settings, tables),
         Risks::read(connection, tables, settings),

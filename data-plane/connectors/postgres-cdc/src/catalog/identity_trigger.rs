@@ -7,8 +7,6 @@ use super::fingerprint::hash;
 use crate::server::database::is_true;
 use crate::settings::Settings;
 
-pub(crate) const KEY: &str = "publication.identity.trigger";
-
 /// Returns the name of the trigger and of its function's schema. It uses a hash of the publication's name, which can be
 /// too long to take a prefix.
 pub(crate) fn name(settings: &Settings) -> String {

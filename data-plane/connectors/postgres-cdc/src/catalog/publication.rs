@@ -1,20 +1,21 @@
-//! The publication: creates or updates it, sets the replica identities that the configuration asks for, and reads which
-//! rows and columns it omits.
+//! The publication: creates or updates it, and sets the replica identities that the configuration asks for.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use futures::future::OptionFuture;
 use futures::join;
 use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_types::{ListedTable, list_tables};
-use towpath_postgres_wire::{Connection, quote_identifier, quote_literal};
+use towpath_postgres_wire::{quote_identifier, quote_literal};
 use tracing::{info, warn};
 
+use super::generated::{creates_with_generated, publish_generated_sql};
 use super::partitions::Partitions;
 use super::publishing;
 use super::survey::CatalogSnapshot;
-use super::writes::{CHECKS_GENERATED, refuse_unwritable};
+use super::unpublished::partly_published_tables;
+use super::writes::refuse_unwritable;
 use crate::server::database::{Database, UNDEFINED_TABLE, is_true, joined, parsed, quoted};
 use crate::server::slot;
 use crate::settings::{Creation, ReplicaIdentity, Settings};
@@ -27,11 +28,6 @@ const CONCURRENT_CHANGES: [&str; 5] = [UNDEFINED_TABLE, "3F000", "42704", "42710
 pub(crate) const LACKS_IDENTITY: &str = "c.relkind = 'r' AND c.relreplident <> 'f' AND NOT EXISTS ( \
     SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
     AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))";
-
-/// The comment on a publication that has stored generated columns only because PostgreSQL 18 would otherwise reject writes
-/// with `REPLICA IDENTITY FULL`. The source discards their values. Without this comment, the user has chosen to publish
-/// them, and they are captured as plain columns. Databases store the text, so it must not change.
-pub(crate) const DISCARD_GENERATED: &str = "Towpath discards generated values";
 
 pub(crate) enum Prepared {
     Created,
@@ -166,21 +162,6 @@ pub(crate) fn create_statement(settings: &Settings, version: u32, tables: &str) 
     } else {
         create
     }
-}
-
-/// Whether a new publication gets [`publish_generated_sql`]. Every one does, because tables and columns can be added later.
-pub(crate) fn creates_with_generated(version: u32) -> bool {
-    version >= CHECKS_GENERATED
-}
-
-/// Builds the SQL that publishes generated columns. It sets the comment first, so that the source never takes the
-/// columns for plain ones.
-pub(crate) fn publish_generated_sql(settings: &Settings) -> String {
-    let name = quote_identifier(&settings.publication.name);
-    format!(
-        "COMMENT ON PUBLICATION {name} IS '{DISCARD_GENERATED}'; \
-         ALTER PUBLICATION {name} SET (publish_generated_columns = stored)"
-    )
 }
 
 /// Removes unlogged tables, which a publication cannot contain.
@@ -362,30 +343,6 @@ fn warn_of_restriction(table: &ListedTable) {
     );
 }
 
-/// The tables of which some publication may omit a column. The server requires a published replica identity.
-pub(crate) async fn partly_published_tables(
-    connection: &Connection,
-    settings: &Settings,
-) -> Result<BTreeSet<u32>> {
-    const LISTED: &str = "SELECT prrelid FROM pg_catalog.pg_publication_rel WHERE prattrs IS NOT NULL";
-    const IN_PUBLICATION: &str = "p.puballtables \
-        OR (p.oid, c.oid) IN (SELECT prpubid, prrelid FROM pg_publication_rel) \
-        OR (p.oid, c.relnamespace) IN (SELECT pnpubid, pnnspid FROM pg_publication_namespace)";
-    let sql = match connection.server_version() {
-        ..150_000 => return Ok(BTreeSet::new()),
-        150_000..180_000 => LISTED.to_owned(),
-        180_000.. => format!(
-            "{LISTED} UNION SELECT attrelid FROM pg_attribute JOIN pg_class c \
-               ON c.oid = ANY (attrelid || ARRAY(SELECT relid::oid FROM pg_partition_ancestors(attrelid))) \
-             WHERE attgenerated <> '' AND NOT attisdropped AND (attgenerated = 'v' OR EXISTS ( \
-               SELECT FROM pg_publication p WHERE pubgencols = 'n' AND (pubname = {} OR {IN_PUBLICATION})))",
-            quote_literal(&settings.publication.name)
-        ),
-    };
-    let rows = connection.pipelined(&sql).await?;
-    Ok(rows.iter().filter_map(|row| parsed(row, 0)).collect())
-}
-
 async fn set_replica_identity(
     database: &mut Database,
     table: &ListedTable,
@@ -427,134 +384,4 @@ async fn set_replica_identity(
         }
     }
     Ok(())
-}
-
-/// The conditions that select the published rows, by table OID. Without them, a snapshot would publish rows that the
-/// stream never updates. A filter also applies when the rows are read through a partition or a parent of its table.
-pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<u32, String>> {
-    if database.connection.server_version() < 150_000 {
-        return Ok(HashMap::new());
-    }
-
-    // Check first whether there is any row filter, because the view below can wait for a lock on any published table.
-    let sql = format!(
-        "SELECT FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid \
-         WHERE p.pubname = {} AND r.prqual IS NOT NULL LIMIT 1",
-        quote_literal(&database.settings.publication.name)
-    );
-    if database.connection.query(&sql).await?.is_empty() {
-        return Ok(HashMap::new());
-    }
-
-    let sql = format!(
-        "SELECT c.oid, t.rowfilter FROM pg_catalog.pg_publication_tables t \
-         JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
-         JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename \
-         WHERE t.pubname = {} AND t.rowfilter IS NOT NULL",
-        quote_literal(&database.settings.publication.name)
-    );
-    let rows = database.connection.query(&sql).await?;
-    if rows.is_empty() {
-        return Ok(HashMap::new());
-    }
-
-    let partitions = Partitions::read(&database.connection).await?;
-    let mut conditions: HashMap<u32, Vec<String>> = HashMap::new();
-    for (table, filter) in rows.iter().filter_map(|row| parsed(row, 0).zip(row.text(1))) {
-        for member in partitions.tree(table) {
-            conditions.entry(member).or_default().push(format!("({filter})"));
-        }
-        for ancestor in partitions.ancestors(table) {
-            let members = joined(partitions.tree(table).map(|oid| oid.to_string()));
-            let condition = format!("(tableoid <> ALL ('{{{members}}}') OR ({filter}))");
-            conditions.entry(ancestor).or_default().push(condition);
-        }
-    }
-
-    let conditions = conditions.into_iter();
-    Ok(conditions
-        .map(|(table, all)| (table, all.join(" AND ")))
-        .collect())
-}
-
-/// A column that a snapshot can read, but that the server omits from changes.
-pub(crate) struct Unpublished {
-    pub(crate) table: u32,
-    pub(crate) column: String,
-    pub(crate) type_oid: u32,
-    pub(crate) type_modifier: i32,
-    /// Whether the column is generated. Otherwise, the publication's column list omits it.
-    pub(crate) is_generated: bool,
-}
-
-pub(crate) async fn unpublished_columns(
-    connection: &Connection,
-    settings: &Settings,
-    tables: &[u32],
-) -> Result<Vec<Unpublished>> {
-    let is_published = match connection.server_version() {
-        ..120_000 => return Ok(Vec::new()),
-        120_000..150_000 => "a.attgenerated = ''",
-        150_000..180_000 => "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '')",
-        180_000.. => {
-            "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '' OR a.attgenerated = 's' AND (p.oid IS NULL OR p.pubgencols = 's'))"
-        }
-    };
-
-    let sql = format!(
-        "SELECT a.attrelid, a.attname, a.attgenerated <> '', a.atttypid, a.atttypmod FROM pg_catalog.pg_attribute a \
-         LEFT JOIN pg_catalog.pg_publication p ON p.pubname = {} \
-         LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = a.attrelid \
-         WHERE a.attrelid = ANY ('{{{}}}') AND a.attnum > 0 AND NOT a.attisdropped AND ({is_published}) IS NOT TRUE \
-         ORDER BY 1, a.attnum",
-        quote_literal(&settings.publication.name),
-        joined(tables.iter().map(u32::to_string))
-    );
-    let rows = connection.pipelined(&sql).await?;
-
-    let columns = rows.iter().filter_map(|row| {
-        Some(Unpublished {
-            table: parsed(row, 0)?,
-            column: parsed(row, 1)?,
-            is_generated: is_true(row, 2),
-            type_oid: parsed(row, 3)?,
-            type_modifier: parsed(row, 4)?,
-        })
-    });
-    Ok(columns.collect())
-}
-
-/// The generated columns that the server sends only to keep the table writable. Debezium's publication would omit them,
-/// and so do the records. With `auto.backfill`, records have generated columns anyway.
-///
-/// For the changes of transaction `xid`, this omits a column that may since have replaced a plain one of the same name.
-pub(crate) async fn discarded_columns(
-    connection: &mut Connection,
-    settings: &Settings,
-    table: u32,
-    xid: Option<i64>,
-) -> Result<Vec<String>> {
-    if connection.server_version() < CHECKS_GENERATED || settings.common.auto_backfill.is_some() {
-        return Ok(Vec::new());
-    }
-
-    let is_replacement = xid.map_or_else(
-        || "false".to_owned(),
-        |xid| {
-            let is_later = format!("BETWEEN 0 AND pg_catalog.age('{xid}'::pg_catalog.xid) - 1");
-            format!(
-                "pg_catalog.age(a.xmin) {is_later} AND EXISTS (SELECT FROM pg_catalog.pg_attribute d \
-                 WHERE d.attrelid = {table} AND d.attisdropped AND pg_catalog.age(d.xmin) {is_later})"
-            )
-        },
-    );
-    let sql = format!(
-        "SELECT a.attname FROM pg_catalog.pg_attribute a LEFT JOIN pg_catalog.pg_publication p ON p.pubname = {} \
-         WHERE a.attrelid = {table} AND a.attgenerated = 's' AND NOT a.attisdropped AND NOT ({is_replacement}) \
-         AND (p.oid IS NULL OR pg_catalog.obj_description(p.oid, 'pg_publication') = '{DISCARD_GENERATED}') AND NOT EXISTS ( \
-           SELECT FROM pg_catalog.pg_publication_rel WHERE prpubid = p.oid AND prrelid = {table} AND prattrs IS NOT NULL)",
-        quote_literal(&settings.publication.name)
-    );
-    let rows = connection.query(&sql).await?;
-    Ok(rows.iter().filter_map(|row| parsed(row, 0)).collect())
 }

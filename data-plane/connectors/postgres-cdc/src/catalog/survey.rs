@@ -10,10 +10,10 @@ use towpath_postgres_types::{ListedTable, TypeOptions, UnknownTypes};
 use towpath_postgres_wire::{Connection, Tuple, quote_literal};
 
 use super::fingerprint::{Column, EXCLUDED, Fingerprint, Storage, digest, hash};
-use super::inheritance::Lineage;
+use super::generated::{CHECKS_GENERATED, DISCARD_GENERATED, creates_with_generated};
+use super::lineage::Lineage;
 use super::partitions::Partitions;
-use super::publication::{DISCARD_GENERATED, creates_with_generated, unpublished_columns};
-use super::writes::CHECKS_GENERATED;
+use super::unpublished::unpublished_columns;
 use crate::server::database::{is_true, joined, parsed};
 use crate::settings::Settings;
 
@@ -314,6 +314,13 @@ impl Surveyed {
 }
 
 impl Relation {
+    pub(crate) fn identity_columns(&self) -> impl Iterator<Item = &Attribute> {
+        let numbered = (1..).zip(&self.attributes);
+        let identity =
+            numbered.filter(|(number, _)| self.has_full_identity || self.identity.contains(number));
+        identity.map(|(_, attribute)| attribute)
+    }
+
     fn from_row(row: &Tuple) -> Self {
         let numbers = |index| {
             let words = row.text(index).unwrap_or_default().split(' ');

@@ -7,14 +7,11 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_types::ListedTable;
 use towpath_postgres_wire::Connection;
 
+use super::generated::{CHECKS_GENERATED, publish_generated_sql};
 use super::partitions::Partitions;
-use super::publication::publish_generated_sql;
-use super::survey::{Attribute, Relation, read_relations};
+use super::survey::{Attribute, CatalogSnapshot, Relation, Surveyed, read_relations};
 use crate::server::database::{Database, parsed};
 use crate::settings::{ReplicaIdentity, Settings};
-
-/// The first version that requires the generated columns of a replica identity to be published.
-pub(crate) const CHECKS_GENERATED: u32 = 180_000;
 
 /// Why the server rejects the updates and deletes of a published table.
 pub(crate) enum Rejection<'a> {
@@ -48,6 +45,18 @@ pub(crate) fn rejection(relation: &Relation, checks_generated: bool) -> Option<R
     omitted
         .min_by_key(|column| !column.is_virtual)
         .map(Rejection::Unpublished)
+}
+
+impl CatalogSnapshot {
+    /// Returns the table or partition whose updates and deletes the server rejects while it is published, because it
+    /// has no replica identity.
+    pub(crate) fn without_identity<'a>(&self, table: &'a Surveyed) -> Option<&'a Relation> {
+        table.relations().find(|relation| self.rejects_writes(relation))
+    }
+
+    pub(crate) fn rejects_writes(&self, relation: &Relation) -> bool {
+        rejection(relation, self.checks_generated_identity).is_some()
+    }
 }
 
 /// Finds the unwritable tables in the whole database. `full` has the tables that are configured for a full identity.

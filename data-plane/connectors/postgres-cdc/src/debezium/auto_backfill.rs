@@ -9,8 +9,8 @@
 
 mod baseline;
 mod check;
-mod flaws;
-pub(crate) mod probes;
+pub(crate) mod flaws;
+mod probes;
 mod watch;
 
 pub(crate) use self::baseline::{Baseline, TableKey, select_for_snapshot, stale_tables, take_if_missing};

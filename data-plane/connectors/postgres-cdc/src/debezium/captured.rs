@@ -9,6 +9,7 @@ use towpath_postgres_types::{Converter, Described, KeyFlaw};
 use towpath_postgres_wire::{Cell, Tuple};
 
 use super::record_key;
+use crate::server::feed::updated_cells;
 use crate::settings::{Settings, UnreliableKeyMode};
 
 pub(crate) struct Captured {
@@ -121,15 +122,4 @@ impl Captured {
         }
         self.layout.row(values)
     }
-}
-
-/// The cells of an update's new row. An unchanged TOAST value is taken from the old row if that has it.
-pub(crate) fn updated_cells<'a>(
-    old: &'a Tuple,
-    new: &'a Tuple,
-) -> impl Iterator<Item = (Cell<'a>, &'a Bytes)> {
-    new.cells().zip(old.cells()).map(|cells| match cells {
-        (Cell::Unchanged, kept @ Cell::Text(_)) => (kept, old.buffer()),
-        (cell, _) => (cell, new.buffer()),
-    })
 }

@@ -7,138 +7,109 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_wire::Lsn;
 use tracing::warn;
 
+use crate::keys::TRUNCATE_KEY;
 use crate::server::database::Database;
-use crate::server::history::Server;
+use crate::server::history::{Gap, Server};
 use crate::server::position::Position;
 use crate::server::slot::Slot;
-use crate::settings::{Settings, TRUNCATE_KEY, WhenAhead};
+use crate::settings::{Settings, WhenAhead};
 
-/// Why the changes after an offset are not available.
-pub(crate) enum Gap {
-    /// The slot or the server is not the one that the offset came from. Every later check finds the mismatch again,
-    /// until it is corrected.
-    Mismatch(String),
-    /// The slot has advanced past the offset. The server does not record who advanced or created a slot, so a lost
-    /// change cannot be told from one that this connector delivered before its offset was restored from a backup.
-    Ahead(String),
-    /// The server has lost the end of its log. Once it has written as much again, the offset looks valid.
-    Rewound(String),
-    /// Another client has advanced the slot past a running task. A later task would only log that the slot is ahead.
-    Consumed(String),
-    /// A `Rewound` or `Consumed` gap that the offset already has.
-    Stored(String),
+/// Finds a gap after `position`. `last_seen` is the slot's position at this task's previous check.
+///
+/// # Errors
+/// `Retriable` if the server is a standby that has not replayed `position` yet.
+pub(super) async fn find(
+    database: &mut Database,
+    server: &Server,
+    slot: Option<&Slot>,
+    position: &Position,
+    last_seen: Option<Lsn>,
+) -> Result<Option<Gap>> {
+    let is_ahead = slot.is_some_and(|slot| slot.confirmed > position.resume);
+    // Skip the server checks for a trusted slot that is ahead. This is how a capture continues after `pg_upgrade`,
+    // which gives the server a new identifier.
+    let is_trusted = is_ahead && database.settings.slot.when_ahead == WhenAhead::TrustSlot;
+    if !is_trusted {
+        if let Some(reason) = &position.gap {
+            return Ok(Some(Gap::Stored(reason.to_string())));
+        }
+        let restart = slot.and_then(|slot| slot.restart);
+        if let Some(gap) = server.find_gap(database, position, restart).await? {
+            return Ok(Some(gap));
+        }
+    }
+    Ok(check_slot(slot, position, last_seen, &database.settings))
 }
 
-impl Gap {
-    /// Finds a gap after `position`. `last_seen` is the slot's position at this task's previous check.
-    ///
-    /// # Errors
-    /// `Retriable` if the server is a standby that has not replayed `position` yet.
-    pub(crate) async fn find(
-        database: &mut Database,
-        server: &Server,
-        slot: Option<&Slot>,
-        position: &Position,
-        last_seen: Option<Lsn>,
-    ) -> Result<Option<Self>> {
-        let is_ahead = slot.is_some_and(|slot| slot.confirmed > position.resume);
-        // Skip the server checks for a trusted slot that is ahead. This is how a capture continues after `pg_upgrade`,
-        // which gives the server a new identifier.
-        let is_trusted = is_ahead && database.settings.slot.when_ahead == WhenAhead::TrustSlot;
-        if !is_trusted {
-            if let Some(reason) = &position.gap {
-                return Ok(Some(Self::Stored(reason.to_string())));
-            }
-            let restart = slot.and_then(|slot| slot.restart);
-            if let Some(gap) = server.find_gap(database, position, restart).await? {
-                return Ok(Some(gap));
-            }
-        }
-        Ok(check_slot(slot, position, last_seen, &database.settings))
+/// Whether a task without an offset can have missed changes since the earlier records of its topics. It streams from
+/// an existing slot's position, so it misses none if that slot is intact.
+pub(super) async fn follows_previous_position(
+    database: &mut Database,
+    server: &Server,
+    slot: Option<&Slot>,
+) -> bool {
+    let settings = &database.settings;
+    let previous = settings.common.previous_position.as_ref();
+    let Some(previous) = previous.filter(|_| !settings.slot.is_dropped_on_stop) else {
+        return false;
+    };
+    let Ok(position) = Position::from_offset(previous) else {
+        return slot.is_none_or(|slot| slot.restart.is_none());
+    };
+    // With `auto.backfill`, assume missed changes: the reset has discarded the pending reloads, and the
+    // fingerprints that reveal unlogged changes.
+    if settings.common.auto_backfill.is_some() {
+        return true;
     }
-
-    /// Whether a task without an offset can have missed changes since the earlier records of its topics. It streams from
-    /// an existing slot's position, so it misses none if that slot is intact.
-    pub(crate) async fn follows_previous_position(
-        database: &mut Database,
-        server: &Server,
-        slot: Option<&Slot>,
-    ) -> bool {
-        let settings = &database.settings;
-        let previous = settings.common.previous_position.as_ref();
-        let Some(previous) = previous.filter(|_| !settings.slot.is_dropped_on_stop) else {
-            return false;
-        };
-        let Ok(position) = Position::from_offset(previous) else {
-            return slot.is_none_or(|slot| slot.restart.is_none());
-        };
-        // With `auto.backfill`, assume missed changes: the reset has discarded the pending reloads, and the
-        // fingerprints that reveal unlogged changes.
-        if settings.common.auto_backfill.is_some() {
-            return true;
-        }
-        if slot.is_some_and(|slot| skipped_changes(slot, &position, settings).is_some()) {
-            return true;
-        }
-        // Treat an error as missed changes instead of retrying. A standby may never reach the position, and that must
-        // not block a connector that has been reset.
-        !matches!(
-            Self::find(database, server, slot, &position, None).await,
-            Ok(None)
-        )
+    if slot.is_some_and(|slot| skipped_changes(slot, &position, settings).is_some()) {
+        return true;
     }
+    // Treat an error as missed changes instead of retrying. A standby may never reach the position, and that must
+    // not block a connector that has been reset.
+    !matches!(find(database, server, slot, &position, None).await, Ok(None))
+}
 
-    pub(crate) fn reason(&self) -> &str {
-        let (Self::Mismatch(reason)
-        | Self::Ahead(reason)
-        | Self::Rewound(reason)
-        | Self::Consumed(reason)
-        | Self::Stored(reason)) = self;
-        reason
-    }
+pub(super) fn error(gap: &Gap, position: &Position, settings: &Settings, connector: &str) -> ConnectorError {
+    let name = shell_word(connector);
+    let reset = format!(
+        "run `kcctl stop connector {name}`, `kcctl reset offsets {name}` and `kcctl resume connector {name}`"
+    );
+    let alternative = match (settings.truncates_copies, settings.common.auto_backfill) {
+        (true, _) => reset,
+        (false, Some(_)) => format!("set `{TRUNCATE_KEY}=true` and {reset}"),
+        // Do not suggest truncate events here, because they would fail on a compacted topic, and in the sinks of a
+        // partitioned topic.
+        (false, None) => {
+            format!("{reset}. The snapshot misses the deletes, and the verdict then shows how to repair them")
+        }
+    };
 
-    pub(crate) fn error(&self, position: &Position, settings: &Settings, connector: &str) -> ConnectorError {
-        let name = shell_word(connector);
-        let reset = format!(
-            "run `kcctl stop connector {name}`, `kcctl reset offsets {name}` and `kcctl resume connector {name}`"
-        );
-        let alternative = match (settings.truncates_copies, settings.common.auto_backfill) {
-            (true, _) => reset,
-            (false, Some(_)) => format!("set `{TRUNCATE_KEY}=true` and {reset}"),
-            // Do not suggest truncate events here, because they would fail on a compacted topic, and in the sinks of a
-            // partitioned topic.
-            (false, None) => format!(
-                "{reset}. The snapshot misses the deletes, and the verdict then shows how to repair them"
-            ),
-        };
-
-        let message = |check| {
-            format!(
-                "the changes after the stored offset {} are not available: {}. {check}To start over with a new snapshot, \
+    let message = |check| {
+        format!(
+            "the changes after the stored offset {} are not available: {}. {check}To start over with a new snapshot, \
                  set `snapshot.mode=when_needed`, or {alternative}",
-                position.resume,
-                self.reason()
-            )
-        };
+            position.resume,
+            gap.reason()
+        )
+    };
 
-        match self {
-            Self::Mismatch(_) => ConnectorError::external(message(
-                "Check `database.hostname`, and that no other connector has the same `slot.name`. ",
-            )),
-            Self::Ahead(_) => ConnectorError::external(message(
-                "If the offset is from a restored backup, and the slot has not been recreated or read by another client \
+    match gap {
+        Gap::Mismatch(_) => ConnectorError::external(message(
+            "Check `database.hostname`, and that no other connector has the same `slot.name`. ",
+        )),
+        Gap::Ahead(_) => ConnectorError::external(message(
+            "If the offset is from a restored backup, and the slot has not been recreated or read by another client \
                  since then, those changes are already in Kafka: set `offset.mismatch.strategy=trust_slot` until the \
                  task has committed an offset. Otherwise check `database.hostname` and `slot.name`. ",
-            )),
-            Self::Rewound(_) | Self::Consumed(_) | Self::Stored(_) => ConnectorError::config(message("")),
-        }
+        )),
+        Gap::Rewound(_) | Gap::Consumed(_) | Gap::Stored(_) => ConnectorError::config(message("")),
     }
 }
 
 /// Describes the changes that are lost if the task continues from a slot that is ahead of `position`. Towpath advances a
 /// slot only to stored offsets, so another client has advanced it, or the offset is outdated. An offset without a server
 /// is Debezium's, whose driver routinely advances the slot over changes that are not captured.
-pub(crate) fn skipped_changes(slot: &Slot, position: &Position, settings: &Settings) -> Option<String> {
+pub(super) fn skipped_changes(slot: &Slot, position: &Position, settings: &Settings) -> Option<String> {
     let is_skipped = slot.confirmed > position.resume && position.server.is_some();
     (is_skipped && settings.slot.when_ahead == WhenAhead::Report).then(|| {
         format!(
@@ -197,7 +168,7 @@ fn check_slot(
 }
 
 /// Delays the failure for a new gap until the runtime is certain to store the offset that records the gap.
-pub(crate) struct DelayedFailure {
+pub(super) struct DelayedFailure {
     error: ConnectorError,
     /// Whether the offset has been offered. The runtime takes an offset only after a successful poll.
     is_offered: bool,
@@ -207,7 +178,7 @@ pub(crate) struct DelayedFailure {
 }
 
 impl DelayedFailure {
-    pub(crate) fn new(error: ConnectorError, is_exactly_once: bool) -> Self {
+    pub(super) fn new(error: ConnectorError, is_exactly_once: bool) -> Self {
         Self {
             error,
             is_offered: false,
@@ -216,7 +187,7 @@ impl DelayedFailure {
     }
 
     /// The outcome of the next poll.
-    pub(crate) fn poll(&mut self) -> Result<()> {
+    pub(super) fn poll(&mut self) -> Result<()> {
         if !mem::replace(&mut self.is_offered, true) {
             Ok(())
         } else if self.awaits_commit {
@@ -226,7 +197,7 @@ impl DelayedFailure {
         }
     }
 
-    pub(crate) fn mark_committed(&mut self) {
+    pub(super) fn mark_committed(&mut self) {
         self.awaits_commit = false;
     }
 }

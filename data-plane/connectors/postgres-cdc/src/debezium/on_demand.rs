@@ -25,7 +25,8 @@ pub(crate) use self::chunks::{Reader, is_locked};
 use super::auto_backfill::{Baseline, Check, Watch, has_unchecked_key};
 use super::records::Records;
 use super::stream::Stream;
-use crate::server::visibility::{Horizon, Until};
+use super::stream::gate::Until;
+use crate::server::visibility::Horizon;
 
 /// How long the stream runs before a chunk that could not be read is tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -216,7 +217,7 @@ impl OnDemand {
                 let tables = database.captured_tables().await?.into_iter();
                 let wanted = tables.filter(|table| request.tables.contains(&table.id.to_string()));
                 let oids: Vec<_> = wanted.map(|table| table.oid).collect();
-                gate.add_writers(database, &oids).await?;
+                gate.unseen.add_writers(database, &oids).await?;
                 self.is_blocking_prepared = true;
             }
             return self.await_visibility(stream).await;
@@ -234,14 +235,14 @@ impl OnDemand {
     /// Returns whether queries see everything that was streamed. If not, schedules another attempt.
     async fn await_visibility(&mut self, stream: &mut Stream) -> Result<bool> {
         let gate = stream.gate.get_or_insert_default();
-        if gate.check_all_visible(&mut stream.database).await? {
+        if gate.unseen.check_all_visible(&mut stream.database).await? {
             self.waiting_since = None;
             return Ok(true);
         }
         self.retry_at = Some(Instant::now() + RETRY_DELAY);
         if self.waiting_since.get_or_insert_with(Instant::now).elapsed() >= WAIT_WARNING {
             self.waiting_since = None;
-            warn!(transactions = ?gate.unseen, "the snapshot is waiting for transactions to end; see `backend_xid` in `pg_stat_activity`");
+            warn!(transactions = ?gate.unseen.xids, "the snapshot is waiting for transactions to end; see `backend_xid` in `pg_stat_activity`");
         }
         Ok(false)
     }
@@ -282,7 +283,9 @@ impl OnDemand {
                 );
             }
             let gate = stream.gate.get_or_insert_default();
-            gate.add_writers(&mut stream.database, &[reader.oid]).await?;
+            gate.unseen
+                .add_writers(&mut stream.database, &[reader.oid])
+                .await?;
             self.reader = Some(reader);
         }
 

@@ -6,7 +6,7 @@ use towpath_cdc::filter::Filters;
 use towpath_connect::ConnectorError;
 use towpath_postgres_types::{Described, KeyFlaw};
 
-use crate::catalog::publication::Unpublished;
+use crate::catalog::unpublished::Unpublished;
 
 /// Whether `message.key.columns` replaces the table's own key.
 fn is_configured(described: &Described, filters: &Filters) -> bool {

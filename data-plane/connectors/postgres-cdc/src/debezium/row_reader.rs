@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytestring::ByteString;
-use tokio::time::{Instant, sleep};
 use towpath_cdc::modes::DecimalMode;
 use towpath_cdc::requests::{Chunk, ChunkRows, Cursor};
 use towpath_cdc::verify::{
@@ -17,24 +16,22 @@ use towpath_cdc::{Marker, TableId};
 use towpath_connect::verify::{Doubt, RowReader};
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, Value};
 use towpath_postgres_types::ListedTable;
-use towpath_postgres_wire::{Connection, Lsn, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Lsn, Tuple, quote_literal};
 
+use super::auto_backfill::flaws::comparison_flaw;
 use super::on_demand::{Reader, is_locked};
 use super::record_key::describe_unpublished;
 use super::records::Records;
-use crate::catalog::publication::{discarded_columns, row_filters, unpublished_columns};
+use super::row_filters::row_filters;
+use super::stream::discard::discarded_columns;
 use crate::catalog::survey::CatalogSnapshot;
-use crate::server::database::{Database, joined, parsed};
+use crate::catalog::unpublished::unpublished_columns;
+use crate::server::database::Database;
 use crate::server::position::Position;
 use crate::server::slot::{Flush, await_flush};
-use crate::server::visibility::{Gate, may_split_record};
+use crate::server::visibility::{await_visibility, may_split_record};
 use crate::settings::Settings;
 
-/// How long to wait for writing transactions. A logged commit becomes visible at once, unless it waits for a
-/// synchronous standby, so the transactions that remain afterwards are still open.
-const VISIBILITY_TIMEOUT: Duration = Duration::from_millis(250);
-const STANDBY_TIMEOUT: Duration = Duration::from_secs(3);
-const VISIBILITY_PAUSE: Duration = Duration::from_millis(20);
 /// The server flushes an asynchronous commit within three times `wal_writer_delay`.
 const FLUSH_TIMEOUT_MS: &str =
     "SELECT setting::int * 3 + 200 FROM pg_catalog.pg_settings WHERE name = 'wal_writer_delay'";
@@ -56,7 +53,7 @@ pub(crate) async fn open(config: &ConfigMap) -> Result<Box<dyn RowReader>> {
     let survey = CatalogSnapshot::read(&database.connection, &settings).await?;
     let mut tables = BTreeMap::new();
     for table in &survey.tables {
-        let flaw = survey.comparison_flaw(table, &settings);
+        let flaw = comparison_flaw(&survey, table, &settings);
         tables.insert(table.listed.id.clone(), (table.listed.clone(), flaw));
     }
     let row_filters = row_filters(&mut database).await?;
@@ -228,59 +225,4 @@ impl Session for PostgresSession {
     async fn close(self) {
         self.database.connection.close().await;
     }
-}
-
-/// Waits until queries see the commits to these tables that may have been streamed. Returns the tables for which that
-/// stays in doubt, each with the reason.
-pub(crate) async fn await_visibility(database: &mut Database, oids: &[u32]) -> Result<HashMap<u32, String>> {
-    let mut gate = Gate::default();
-    gate.add_writers(database, oids).await?;
-    let standbys: Option<String> = database.value("SHOW synchronous_standby_names").await?;
-    let has_standbys = standbys.is_some_and(|names| !names.is_empty());
-    let deadline = Instant::now()
-        + if has_standbys {
-            STANDBY_TIMEOUT
-        } else {
-            VISIBILITY_TIMEOUT
-        };
-    while Instant::now() < deadline {
-        if gate.check_all_visible(database).await? {
-            return Ok(HashMap::new());
-        }
-        sleep(VISIBILITY_PAUSE).await;
-    }
-    if has_standbys {
-        return unsettled_tables(database, &gate.unseen).await;
-    }
-    Ok(HashMap::new())
-}
-
-/// Returns the tables that these transactions write, unless the server shows that they are still open. Without
-/// `pg_read_all_stats`, it does not show what another user's session waits for.
-async fn unsettled_tables(database: &mut Database, xids: &[u32]) -> Result<HashMap<u32, String>> {
-    let sql = format!(
-        "WITH RECURSIVE written (oid, state) AS (SELECT l.relation, a.state \
-         FROM pg_catalog.pg_stat_activity a JOIN pg_catalog.pg_locks l ON l.pid = a.pid \
-         WHERE a.backend_xid::text = ANY ('{{{}}}') AND (a.wait_event = 'SyncRep' OR a.state IS NULL) \
-         AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
-         UNION SELECT i.inhparent, w.state FROM pg_catalog.pg_inherits i JOIN written w ON i.inhrelid = w.oid) \
-         SELECT oid, state, current_user FROM written",
-        joined(xids.iter().map(u32::to_string))
-    );
-
-    let mut unsettled = HashMap::new();
-    for row in database.connection.query(&sql).await? {
-        let reason = match row.text(1) {
-            Some(_) => {
-                "queries did not see a logged commit; check the server's synchronous standbys".to_owned()
-            }
-            None => format!(
-                "a transaction was either still open or waiting for a synchronous standby; verify again when it has \
-                 ended, or run `GRANT pg_read_all_stats TO {};` so that the two can be told apart",
-                quote_identifier(row.text(2).unwrap_or_default())
-            ),
-        };
-        unsettled.extend(parsed::<u32>(&row, 0).map(|oid| (oid, reason)));
-    }
-    Ok(unsettled)
 }

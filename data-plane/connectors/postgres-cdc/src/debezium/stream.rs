@@ -2,7 +2,8 @@
 
 mod completion;
 mod decoder;
-mod discard;
+pub(super) mod discard;
+pub(super) mod gate;
 mod key_guard;
 mod relations;
 mod reselect;
@@ -11,16 +12,16 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use towpath_cdc::Batch;
-use towpath_connect::{ConnectorError, ErrorKind, Result};
-use towpath_postgres_wire::{Connection, Error, Lsn, Message, Received, Relation, quote_literal};
+use towpath_connect::{ErrorKind, Result};
+use towpath_postgres_wire::{Connection, Lsn, Message, Received, Relation, quote_literal};
 
 use self::decoder::Decoder;
+use self::gate::Gate;
 use super::records::Records;
-use crate::server::database::{Database, UNDEFINED_OBJECT};
-use crate::server::feed::Feed;
+use crate::server::database::Database;
+use crate::server::feed::{Feed, explain};
 use crate::server::monitor::Monitor;
 use crate::server::slot::{FLUSHED_WAL_END, WAL_END};
-use crate::server::visibility::Gate;
 
 pub(crate) struct Stream {
     pub(crate) database: Database,
@@ -177,7 +178,7 @@ impl Stream {
             return Ok(());
         };
         if let (Some(gate), Message::Begin { xid, .. }) = (&mut self.gate, &message) {
-            gate.unseen.push(*xid);
+            gate.unseen.xids.push(*xid);
         }
         self.decoder.process(lsn, message, records, batch)
     }
@@ -225,23 +226,4 @@ impl Stream {
         self.feed.close().await;
         self.database.connection.close().await;
     }
-}
-
-/// Adds advice to the server's errors for a change that it cannot decode.
-#[cold]
-pub(crate) fn explain(error: Error) -> ConnectorError {
-    const INVALID_BYTE_SEQUENCE: &str = "22021";
-    let advice = match error.code() {
-        Some(UNDEFINED_OBJECT) => {
-            "the slot has changes from a time when the publication did not exist. Restore the previous \
-             `publication.name`, or stop the connector, drop the slot and reset the offsets"
-        }
-        Some(INVALID_BYTE_SEQUENCE) => {
-            "a change to a published table has text that is not UTF-8, which a SQL_ASCII database allows, and the slot \
-             cannot get past it. Correct the value, or remove its table from the \
-             publication; then stop the connector, drop the slot and reset the offsets"
-        }
-        _ => return error.into(),
-    };
-    ConnectorError::external(format!("{error}; {advice}"))
 }

@@ -15,9 +15,9 @@ use towpath_connect::{ConfigMap, Finding, OffsetMap, Result, SourceTaskContext};
 use self::capture::Capture;
 use super::auto_backfill::Arrival;
 use crate::server::backlog::Backlog;
+use crate::server::checks::ServerChecks;
 use crate::server::database::{Database, quoted};
 use crate::settings::{Settings, WhenAhead};
-use crate::validation;
 
 pub(crate) struct PostgresTask {
     settings: Arc<Settings>,
@@ -29,14 +29,18 @@ pub(crate) struct PostgresTask {
 
 #[async_trait]
 impl Running for PostgresTask {
-    type Class = ();
+    type Class = &'static dyn ServerChecks;
 
     /// Connects before the task is reported as running, so that by then the slot exists and captures every later
     /// change.
     /// If open transactions block the creation of the slot, the task starts anyway, and its polls report the wait.
-    async fn start(_class: (), context: &SourceTaskContext, config: &ConfigMap) -> Result<(Self, Polls)> {
+    async fn start(
+        checks: Self::Class,
+        context: &SourceTaskContext,
+        config: &ConfigMap,
+    ) -> Result<(Self, Polls)> {
         let settings = Arc::new(Settings::parse(config)?);
-        let server = validation::log_findings(&settings, config).await;
+        let server = checks.log_findings(&settings, config).await;
         let (polls, mut stored) = Polls::start(&settings.common, context).await?;
 
         let name = context.connector();
@@ -68,6 +72,7 @@ impl Running for PostgresTask {
         let task = Self {
             backlog: Backlog::watch(
                 Arc::clone(&capture.monitor),
+                checks,
                 config.clone(),
                 capture.metrics(),
                 server.clone(),

@@ -17,7 +17,7 @@ use crate::catalog::inheritance::Children;
 use crate::catalog::publishing::update_publication;
 use crate::catalog::survey::CatalogSnapshot;
 use crate::server::database::{BEGIN_CHECK, Database, is_true, joined, parsed};
-use crate::server::visibility::{Gate, HORIZON, Horizon};
+use crate::server::visibility::{HORIZON, Horizon, UnseenTransactions};
 use crate::settings::Creation;
 
 /// How long the stream waits for a locked table's new expression, to spare the copy a rebuilt index or a reload.
@@ -108,8 +108,8 @@ pub(super) struct Checks {
     /// Whether the stream has yet to reach `moment`.
     pub(super) is_pending: bool,
     pub(super) due_at: Instant,
-    /// The gate, which holds the streamed transactions that `moment` does not see.
-    gate: Gate,
+    /// The streamed transactions that `moment` does not see.
+    unseen: UnseenTransactions,
     interval: Duration,
     changed_at: Instant,
     surveyed_at: Instant,
@@ -128,7 +128,7 @@ impl Checks {
             moment,
             is_pending: true,
             due_at: now + interval,
-            gate: Gate::default(),
+            unseen: UnseenTransactions::default(),
             interval,
             changed_at: now,
             surveyed_at: now,
@@ -159,7 +159,7 @@ impl Checks {
         }
 
         request_flush(&mut self.database, &moment).await?;
-        self.gate.unseen.retain(|xid| !moment.horizon.sees(*xid));
+        self.unseen.xids.retain(|xid| !moment.horizon.sees(*xid));
         let pause = pause.min(self.interval.max(MAX_RETRY_PAUSE));
         self.moment = moment;
         self.is_pending = true;
@@ -175,14 +175,14 @@ impl Checks {
     #[inline]
     pub(super) fn note_streamed(&mut self, xid: u32) {
         if !self.moment.horizon.sees(xid) {
-            self.gate.unseen.push(xid);
+            self.unseen.xids.push(xid);
         }
     }
 
     /// Whether a new snapshot sees all streamed transactions. A commit is streamed before a synchronous standby has
     /// confirmed it, and is visible only afterwards.
     pub(super) async fn check_all_visible(&mut self) -> Result<bool> {
-        self.gate.check_all_visible(&mut self.database).await
+        self.unseen.check_all_visible(&mut self.database).await
     }
 
     /// Makes sure that the last check sees this streamed transaction.
@@ -214,9 +214,9 @@ impl Checks {
     /// Waits until new queries see this streamed transaction.
     pub(super) async fn await_visible(&mut self, xid: u32) -> Result<()> {
         let deadline = Instant::now() + VISIBILITY_TIMEOUT;
-        while self.gate.unseen.contains(&xid)
+        while self.unseen.xids.contains(&xid)
             && !self.check_all_visible().await?
-            && self.gate.unseen.contains(&xid)
+            && self.unseen.xids.contains(&xid)
         {
             if Instant::now() >= deadline {
                 return Err(ConnectorError::retriable(format!(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use towpath_connect::{ConnectorError, Result, SourceTaskContext};
-use towpath_postgres_wire::{Connection, Lsn};
+use towpath_postgres_wire::Lsn;
 use tracing::warn;
 
 use super::Definitions;
@@ -11,27 +11,13 @@ use super::offset::Offset;
 use super::tables::upgrade::migrate;
 use crate::catalog::publication::{self, Prepared};
 use crate::catalog::resources;
-use crate::debezium::gap::Gap;
 use crate::server::database::Database;
-use crate::server::history::Server;
+use crate::server::history::{Gap, Server};
 use crate::server::position::{Position, ServerId};
 use crate::server::slot::{self, PendingSlot};
 
 pub(crate) const NEEDS_PRIMARY: &str = "the server is a standby, but an ordered copy needs the primary, because a \
     standby does not tell which transactions a snapshot sees; set `database.hostname` to the primary";
-
-/// Sets the remaining session settings that affect the text of values and expressions. Also makes row security fail a
-/// query instead of hiding rows.
-pub(crate) async fn prepare_session(connection: &mut Connection) -> Result<()> {
-    let settings = [
-        "search_path = pg_catalog",
-        "lc_monetary = 'C'",
-        "quote_all_identifiers = off",
-        "row_security = off",
-        "jit = off",
-    ];
-    Ok(connection.set(&settings).await?)
-}
 
 /// Returns why the copy may have data that the server lacks, unless the operator has accepted that. Otherwise makes the
 /// offset belong to this server.

@@ -1,6 +1,6 @@
 //! Builds the stream's table definitions from a survey, after column filters and masks. The number of queries does not
 //! depend on the number of tables, and no query waits for a locked table. The session must have been set up with
-//! [`super::prepare_session`].
+//! [`crate::server::database::prepare_ordered_session`].
 
 mod conditions;
 mod expressions;
@@ -59,7 +59,7 @@ pub(crate) struct Definition {
     coverage: u64,
     /// Whether the task can add the table to the publication.
     is_managed: bool,
-    /// See [`DISCARD_GENERATED`](crate::catalog::publication::DISCARD_GENERATED).
+    /// See [`DISCARD_GENERATED`](crate::catalog::generated::DISCARD_GENERATED).
     discards_generated: bool,
     /// For each of the survey's attributes, what happens to its cells, and the size of its type.
     pub(super) attributes: Vec<(Treatment, i16)>,
@@ -144,11 +144,6 @@ impl Definitions {
             incomplete,
             expressions,
         })
-    }
-
-    /// The size of these tables in an offset.
-    pub(crate) fn stored_bytes(&self) -> usize {
-        self.tables.values().map(super::tables::stored_bytes).sum()
     }
 
     /// Whether `self` and `other` have the same definition of the table, or both lack it.

@@ -22,9 +22,8 @@ use self::reader::{OpenSnapshot, TableRead, Work};
 use self::scans::ScanPlan;
 use super::checks::{Checks, Moment};
 use super::definitions::Definition;
-use super::prepare_session;
 use super::tables::Tables;
-use crate::server::database::{Database, LOCK_NOT_AVAILABLE, parsed};
+use crate::server::database::{Database, LOCK_NOT_AVAILABLE, parsed, prepare_ordered_session};
 
 /// The limits on the group of tables in one snapshot: estimated bytes, and locks. Locks are limited because the
 /// application's sessions take theirs from the same pool.
@@ -323,7 +322,7 @@ async fn begin_guarded(database: &Database) -> Result<(Connection, Guard)> {
         Err(error) => return Err(error.into()),
     };
 
-    prepare_session(&mut connection).await?;
+    prepare_ordered_session(&mut connection).await?;
     connection
         .begin(&format!(
             "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {NO_LOCK_WAIT}"

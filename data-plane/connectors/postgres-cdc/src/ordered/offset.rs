@@ -16,7 +16,7 @@ use crate::server::position::Run;
 use crate::settings::Settings;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Offset {
+pub(super) struct Offset {
     /// The system identifier and the database's OID. Empty before the first connection.
     pub(super) origin: Arc<str>,
     /// Like `origin`, after an accepted `pg_upgrade`. The stream keeps `origin`, so that sinks continue.
@@ -43,10 +43,6 @@ pub(crate) struct Offset {
 }
 
 impl Offset {
-    pub(crate) fn is_ordered(offset: &OffsetMap) -> bool {
-        offset.get(VERSION_KEY).is_some()
-    }
-
     /// Identifies the database that was last read.
     pub(super) fn database(&self) -> &str {
         self.upgraded.as_deref().unwrap_or(&self.origin)

@@ -7,8 +7,8 @@ use towpath_connect::Result;
 
 use super::checks::Checks;
 use super::definitions::{Definition, Definitions, field, oid_of};
+use crate::catalog::probes::probe;
 use crate::catalog::survey::oid_array;
-use crate::debezium::auto_backfill::probes::probe;
 use crate::server::database::Database;
 
 /// The maximum number of bounds per query. Reading a bound locks its partition, and the server's lock table is small.

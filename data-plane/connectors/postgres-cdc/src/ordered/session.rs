@@ -27,9 +27,8 @@ use super::loads::Loads;
 use super::offset::Offset;
 use super::prunes::Bounds;
 use super::tables::Tables;
-use crate::debezium::stream::explain;
 use crate::server::database::{Database, UNDEFINED_OBJECT};
-use crate::server::feed::Feed;
+use crate::server::feed::{Feed, explain};
 use crate::server::monitor::Monitor;
 use crate::settings::ordered::OrderedSettings;
 

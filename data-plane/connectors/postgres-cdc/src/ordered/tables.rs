@@ -14,7 +14,7 @@ use tracing::info;
 
 use self::hidden::HiddenTables;
 use super::checks::Reading;
-use super::definitions::{Definition, Types, oid_of};
+use super::definitions::{Definition, Definitions, Types, oid_of};
 use super::empty_partitions::EmptyPartitions;
 use super::offset::Offset;
 use crate::catalog::comparison::{Comparison, keeps_values};
@@ -429,8 +429,13 @@ pub(super) fn decode(text: &str) -> Option<BTreeMap<u32, Tracked>> {
     text.split_terminator(';').map(Tracked::decode).collect()
 }
 
+/// The size of these tables in an offset.
+pub(crate) fn stored_bytes(definitions: &Definitions) -> usize {
+    definitions.tables.values().map(table_bytes).sum()
+}
+
 /// The maximum space that the table needs in an offset.
-pub(super) fn stored_bytes(definition: &Definition) -> usize {
+fn table_bytes(definition: &Definition) -> usize {
     let tracked = Tracked {
         generation: u64::MAX,
         refresh: u64::MAX,

@@ -21,26 +21,28 @@ use towpath_copy::connector::{CommitRequests, HOLD_INTERVAL, MAX_POLL, hold_find
 
 use super::connect::{SlotSetup, find_loss, find_loss_before_switch, find_upgrade};
 use super::offset::Offset;
-use super::prepare_session;
 use super::session::Session;
 use crate::catalog::resources;
 use crate::server::backlog::Backlog;
-use crate::server::database::Database;
+use crate::server::checks::ServerChecks;
+use crate::server::database::{Database, prepare_ordered_session};
 use crate::server::feed::silence_error;
 use crate::server::history::FormerPrimary;
 use crate::server::monitor::Monitor;
 use crate::server::position::Position;
 use crate::settings::ordered::OrderedSettings;
 use crate::settings::{Settings, WhenAhead};
-use crate::validation;
 
 /// The final wait for a slot that is being created. It is long enough to read a response that has already arrived.
 const LAST_SLOT_WAIT: Duration = Duration::from_millis(20);
 const UPGRADE_ADVICE: &str = ". If `pg_upgrade` has kept the slot, and the schema and the publication have not changed, \
     set `offset.mismatch.strategy=trust_slot` instead, and remove it once the copy continues";
 
-#[derive(Default)]
-pub(crate) struct OrderedTask(Option<Source>);
+pub(crate) struct OrderedTask {
+    checks: &'static dyn ServerChecks,
+    /// `None` until the task starts.
+    source: Option<Source>,
+}
 
 struct Source {
     context: SourceTaskContext,
@@ -71,7 +73,11 @@ struct Source {
 }
 
 impl Source {
-    async fn new(context: SourceTaskContext, config: &ConfigMap) -> Result<Self> {
+    async fn new(
+        context: SourceTaskContext,
+        config: &ConfigMap,
+        checks: &'static dyn ServerChecks,
+    ) -> Result<Self> {
         let settings = Arc::new(Settings::parse(config)?);
         let ordered = settings
             .ordered
@@ -99,6 +105,7 @@ impl Source {
             resyncs: Resync::parse_all(&stored, SIGNALS)?,
             backlog: Backlog::watch(
                 Arc::clone(&monitor),
+                checks,
                 config.clone(),
                 Arc::clone(&metrics),
                 server.clone(),
@@ -122,7 +129,7 @@ impl Source {
 
     async fn connect(&mut self) -> Result<()> {
         let mut database = Box::pin(Database::open_with_spare(&self.settings)).await?;
-        prepare_session(&mut database.connection).await?;
+        prepare_ordered_session(&mut database.connection).await?;
         // Limit lock waits, because the stream is stopped while this connection waits for a lock.
         database.connection.set(&["lock_timeout = 500"]).await?;
 
@@ -257,8 +264,12 @@ impl Source {
 }
 
 impl OrderedTask {
+    pub(crate) fn new(checks: &'static dyn ServerChecks) -> Self {
+        Self { checks, source: None }
+    }
+
     fn session(&mut self) -> Option<&mut Session> {
-        self.0.as_mut()?.session.as_deref_mut()
+        self.source.as_mut()?.session.as_deref_mut()
     }
 }
 
@@ -267,11 +278,13 @@ impl SourceTask for OrderedTask {
     /// Starts the task. If open transactions block the creation of the slot, the task starts anyway, and its polls
     /// report the wait.
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
-        let source = self.0.insert(Source::new(context, config).await?);
+        let source = self
+            .source
+            .insert(Source::new(context, config, self.checks).await?);
         match Box::pin(source.connect()).await {
             Err(error) if source.slot.pending.is_some() => tracing::warn!("{}", error.message()),
             Err(error) => {
-                validation::log_findings(&source.settings, config).await;
+                self.checks.log_findings(&source.settings, config).await;
                 return Err(error);
             }
             Ok(()) => {}
@@ -281,14 +294,14 @@ impl SourceTask for OrderedTask {
 
     async fn poll(&mut self, max_wait: Duration) -> Result<Vec<SourceRecord>> {
         let source = self
-            .0
+            .source
             .as_mut()
             .ok_or_else(|| ConnectorError::bug("the task was polled before it was started"))?;
         source.poll(Instant::now() + max_wait.min(MAX_POLL)).await
     }
 
     fn activity(&self) -> SourceActivity {
-        match &self.0 {
+        match &self.source {
             Some(Source {
                 session: Some(session),
                 ..
@@ -300,7 +313,9 @@ impl SourceTask for OrderedTask {
     }
 
     fn findings(&self) -> Vec<Finding> {
-        let Some(source) = &self.0 else { return Vec::new() };
+        let Some(source) = &self.source else {
+            return Vec::new();
+        };
         let mut findings = source.session.as_deref().map_or_else(Vec::new, Session::findings);
         findings.extend(source.hold_finding());
         findings.extend(source.upgrade_finding());
@@ -315,7 +330,7 @@ impl SourceTask for OrderedTask {
     /// Returns an offset only to store a newly found gap. Every other offset belongs to a record, because a sink must
     /// have seen the position at which a run starts.
     fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
-        let source = self.0.as_mut()?;
+        let source = self.source.as_mut()?;
         std::mem::take(&mut source.has_unstored_gap).then(|| {
             source.context.request_commit();
             (
@@ -326,7 +341,7 @@ impl SourceTask for OrderedTask {
     }
 
     async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
-        if let (Some(source), Some((_, offset))) = (&mut self.0, durable.last()) {
+        if let (Some(source), Some((_, offset))) = (&mut self.source, durable.last()) {
             let offset = Offset::parse(offset)?;
             if let Some(session) = &mut source.session {
                 session.confirm(&offset);
@@ -337,7 +352,7 @@ impl SourceTask for OrderedTask {
     }
 
     fn metrics(&self) -> Option<Arc<dyn SourceMetrics>> {
-        Some(Arc::clone(&self.0.as_ref()?.metrics) as _)
+        Some(Arc::clone(&self.source.as_ref()?.metrics) as _)
     }
 
     fn repair(&mut self, repair: Repair) -> Result<()> {
@@ -348,7 +363,7 @@ impl SourceTask for OrderedTask {
     }
 
     async fn stop(&mut self) {
-        let Some(source) = self.0.take() else { return };
+        let Some(source) = self.source.take() else { return };
         if let Some(session) = source.session {
             session.close().await;
         }

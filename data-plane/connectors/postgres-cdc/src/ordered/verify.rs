@@ -15,11 +15,11 @@ use towpath_copy::verify::{
 };
 use towpath_postgres_wire::{Connection, Fetched, Guard, quote_identifier};
 
+use super::checks::Moment;
 use super::definitions::{Definition, Definitions};
 use super::rows::RowEncoder;
-use super::{Moment, prepare_session};
-use crate::debezium::row_reader::await_visibility;
-use crate::server::database::{Database, joined, rows_of};
+use crate::server::database::{Database, joined, prepare_ordered_session, rows_of};
+use crate::server::visibility::await_visibility;
 use crate::settings::Settings;
 
 /// Begins the reader's transaction. The idle timeout releases the snapshot of a worker that has frozen.
@@ -46,7 +46,7 @@ pub(crate) async fn open(config: &ConfigMap) -> Result<Option<Box<dyn CopyReader
     }
     let settings = Arc::new(Settings::parse(config)?);
     let mut database = Database::open(&settings).await?;
-    prepare_session(&mut database.connection).await?;
+    prepare_ordered_session(&mut database.connection).await?;
     let reader = Box::new(Reader {
         database: Some(database),
         guard: None,
@@ -144,7 +144,7 @@ impl SnapshotReader for Reader {
         if outcome.is_err() && self.was_terminated().await {
             let database = self.database();
             database.connection = Connection::open(&database.settings.connection).await?;
-            outcome = prepare_session(&mut database.connection).await;
+            outcome = prepare_ordered_session(&mut database.connection).await;
         }
         self.guard = None;
         outcome

@@ -14,11 +14,12 @@ use towpath_connect::{ConfigMap, Finding, FindingKind, Result, Severity};
 use towpath_postgres_wire::{Error, Lsn, Tuple, quote_literal};
 use tracing::Instrument;
 
+use super::checks::ServerChecks;
 use super::database::parsed;
 use super::monitor::{Monitor, TIMEOUT};
 use super::slot::WAL_END;
-use crate::settings::{RETENTION_KEY, Settings};
-use crate::validation::RunningChecks;
+use crate::keys::RETENTION_KEY;
+use crate::settings::Settings;
 
 /// The pause between measurements.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -43,6 +44,13 @@ pub(crate) struct Backlog {
     absent_standbys: watch::Receiver<Option<String>>,
     read_at: Instant,
     _watcher: JoinSet<()>,
+}
+
+/// The validation checks that are repeated between the measurements.
+struct RepeatedChecks {
+    checks: &'static dyn ServerChecks,
+    config: ConfigMap,
+    schedule: CheckSchedule,
 }
 
 /// One measurement of the slot, in bytes of WAL.
@@ -117,6 +125,7 @@ impl Retention {
 impl Backlog {
     pub(crate) fn watch(
         monitor: Arc<Monitor>,
+        checks: &'static dyn ServerChecks,
         config: ConfigMap,
         metrics: Arc<Metrics>,
         findings: ServerFindings,
@@ -127,7 +136,12 @@ impl Backlog {
         let mut watcher = JoinSet::new();
         if settings.common.snapshot.mode.streams {
             let schedule = CheckSchedule::new(findings);
-            let measurements = measure(monitor, config, metrics, schedule, (retention.clone(), standbys));
+            let checks = RepeatedChecks {
+                checks,
+                config,
+                schedule,
+            };
+            let measurements = measure(monitor, metrics, checks, (retention.clone(), standbys));
             watcher.spawn(measurements.in_current_span());
         }
         Self {
@@ -196,15 +210,36 @@ impl Backlog {
     }
 }
 
+impl RepeatedChecks {
+    /// Runs the checks that are due, and keeps the connection only if they succeed.
+    async fn run(&mut self, monitor: &Monitor) -> Result<()> {
+        let mut kept = monitor.kept.lock().await;
+        let Ok(opened) = timeout(TIMEOUT, monitor.take_or_open(&mut kept)).await else {
+            return Ok(());
+        };
+
+        let mut connection = opened?;
+        self.checks
+            .run_due(
+                &mut self.schedule,
+                &mut connection,
+                &monitor.settings,
+                &self.config,
+            )
+            .await?;
+        *kept = Some(connection);
+        Ok(())
+    }
+}
+
 async fn measure(
     monitor: Arc<Monitor>,
-    config: ConfigMap,
     metrics: Arc<Metrics>,
-    mut schedule: CheckSchedule,
+    mut checks: RepeatedChecks,
     (retention, absent_standbys): (watch::Sender<Retention>, watch::Sender<Option<String>>),
 ) {
     loop {
-        if let Err(error) = run_checks(&monitor, &config, &mut schedule).await {
+        if let Err(error) = checks.run(&monitor).await {
             tracing::debug!(%error, "failed to check the server");
         }
 
@@ -212,7 +247,7 @@ async fn measure(
             Ok(slot) => (slot, None),
             Err(error) => (None, Some(error.to_string())),
         };
-        schedule.note_connection(error);
+        checks.schedule.note_connection(error);
         absent_standbys.send_replace(slot.as_ref().and_then(|row| parsed(row, 5)));
 
         let position = |index| parsed::<Lsn>(slot.as_ref()?, index);
@@ -235,22 +270,6 @@ async fn measure(
 
         sleep(INTERVAL).await;
     }
-}
-
-/// Runs the checks, and keeps the connection only if they succeed.
-async fn run_checks(monitor: &Monitor, config: &ConfigMap, schedule: &mut CheckSchedule) -> Result<()> {
-    let mut kept = monitor.kept.lock().await;
-    let Ok(opened) = timeout(TIMEOUT, monitor.take_or_open(&mut kept)).await else {
-        return Ok(());
-    };
-    let mut checks = RunningChecks {
-        connection: opened?,
-        settings: &monitor.settings,
-        config,
-    };
-    schedule.run_due(&mut checks).await?;
-    *kept = Some(checks.connection);
-    Ok(())
 }
 
 /// Returns the end of the log, the slot's confirmed and restart positions, its `safe_wal_size`, which PostgreSQL 12

@@ -130,3 +130,16 @@ pub(crate) fn rows_of(table: &ListedTable, settings: &Settings) -> String {
 pub(crate) fn joined(items: impl Iterator<Item = String>) -> String {
     items.collect::<Vec<_>>().join(", ")
 }
+
+/// For an ordered copy, sets the remaining session settings that affect the text of values and expressions. Also makes
+/// row security fail a query instead of hiding rows.
+pub(crate) async fn prepare_ordered_session(connection: &mut Connection) -> Result<()> {
+    let settings = [
+        "search_path = pg_catalog",
+        "lc_monetary = 'C'",
+        "quote_all_identifiers = off",
+        "row_security = off",
+        "jit = off",
+    ];
+    Ok(connection.set(&settings).await?)
+}

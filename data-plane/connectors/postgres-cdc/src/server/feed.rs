@@ -11,15 +11,17 @@ mod status;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_wire::{Connection, Error, Lsn, Received};
+use towpath_postgres_wire::{Cell, Connection, Error, Lsn, Received, Tuple};
 use tracing::Instrument;
 
 use self::bookmark::Bookmark;
 use self::link::{Link, Login};
+use super::database::UNDEFINED_OBJECT;
 use super::monitor::Monitor;
 use super::standby_names::StandbyMatch;
 use crate::settings::Settings;
@@ -224,4 +226,34 @@ pub(crate) fn silence_error(settings: &Settings) -> ConnectorError {
         settings.connection,
         settings.replication_timeout.as_millis()
     ))
+}
+
+/// Adds advice to the server's errors for a change that it cannot decode.
+#[cold]
+pub(crate) fn explain(error: Error) -> ConnectorError {
+    const INVALID_BYTE_SEQUENCE: &str = "22021";
+    let advice = match error.code() {
+        Some(UNDEFINED_OBJECT) => {
+            "the slot has changes from a time when the publication did not exist. Restore the previous \
+             `publication.name`, or stop the connector, drop the slot and reset the offsets"
+        }
+        Some(INVALID_BYTE_SEQUENCE) => {
+            "a change to a published table has text that is not UTF-8, which a SQL_ASCII database allows, and the slot \
+             cannot get past it. Correct the value, or remove its table from the \
+             publication; then stop the connector, drop the slot and reset the offsets"
+        }
+        _ => return error.into(),
+    };
+    ConnectorError::external(format!("{error}; {advice}"))
+}
+
+/// The cells of an update's new row. An unchanged TOAST value is taken from the old row if that has it.
+pub(crate) fn updated_cells<'a>(
+    old: &'a Tuple,
+    new: &'a Tuple,
+) -> impl Iterator<Item = (Cell<'a>, &'a Bytes)> {
+    new.cells().zip(old.cells()).map(|cells| match cells {
+        (Cell::Unchanged, kept @ Cell::Text(_)) => (kept, old.buffer()),
+        (cell, _) => (cell, new.buffer()),
+    })
 }

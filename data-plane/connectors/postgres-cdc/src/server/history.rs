@@ -9,13 +9,39 @@ use tracing::{debug, warn};
 use super::database::{Database, is_true, parsed};
 use super::position::{Position, Run, ServerId};
 use super::slot::WAL_END;
-use crate::debezium::gap::Gap;
 
 pub(crate) const DATABASE_OID: &str =
     "(SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())";
 /// An upper bound on the size of a checkpoint record. The margin is needed because an offset can lie at the end of a
 /// shutdown checkpoint.
 const CHECKPOINT_BYTES: u64 = 256;
+
+/// Why the changes after an offset are not available.
+pub(crate) enum Gap {
+    /// The slot or the server is not the one that the offset came from. Every later check finds the mismatch again,
+    /// until it is corrected.
+    Mismatch(String),
+    /// The slot has advanced past the offset. The server does not record who advanced or created a slot, so a lost
+    /// change cannot be told from one that this connector delivered before its offset was restored from a backup.
+    Ahead(String),
+    /// The server has lost the end of its log. Once it has written as much again, the offset looks valid.
+    Rewound(String),
+    /// Another client has advanced the slot past a running task. A later task would only log that the slot is ahead.
+    Consumed(String),
+    /// A `Rewound` or `Consumed` gap that the offset already has.
+    Stored(String),
+}
+
+impl Gap {
+    pub(crate) fn reason(&self) -> &str {
+        let (Self::Mismatch(reason)
+        | Self::Ahead(reason)
+        | Self::Rewound(reason)
+        | Self::Consumed(reason)
+        | Self::Stored(reason)) = self;
+        reason
+    }
+}
 
 pub(crate) struct Server {
     system: String,

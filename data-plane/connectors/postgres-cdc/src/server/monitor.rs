@@ -8,7 +8,6 @@ use tokio::time::timeout;
 use towpath_postgres_wire::{Connection, Error, Tuple};
 
 use crate::settings::Settings;
-use crate::validation::session_tag;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,4 +50,11 @@ impl Monitor {
         connection.set(&["lock_timeout = '1s'"]).await?;
         Ok(connection)
     }
+}
+
+/// An SQL comment with which a running task marks its queries. Validation is not told whether a connector is new, so
+/// this is how it recognizes that the reader of an active slot is the connector itself.
+pub(crate) fn session_tag(settings: &Settings) -> String {
+    let prefix = settings.common.naming.prefix.as_str().replace('*', "");
+    format!("/* slot.name={} topic.prefix={prefix} */", settings.slot.name)
 }

@@ -7,6 +7,7 @@
 use std::sync::{Arc, LazyLock};
 
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
+use towpath_copy::connector::offset::VERSION_KEY;
 use towpath_postgres_wire::Lsn;
 
 /// Towpath's own fields, which Debezium ignores. The identifier is a string, because JavaScript would round it.
@@ -101,7 +102,7 @@ impl Position {
     }
 
     pub(crate) fn from_offset(offset: &OffsetMap) -> Result<Self> {
-        if crate::ordered::Offset::is_ordered(offset) {
+        if offset.get(VERSION_KEY).is_some() {
             return Err(ConnectorError::config(
                 "the offset is that of an ordered copy; set `copy.ordered=true`, or stop the connector and reset its offsets",
             ));

@@ -1,9 +1,11 @@
 //! Relates the transactions of the stream to what queries can see.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_wire::{Lsn, Tuple};
+use towpath_postgres_wire::{Lsn, Tuple, quote_identifier};
 
 use super::database::{Database, joined, parsed};
 
@@ -14,6 +16,11 @@ pub(crate) const HORIZON: &str = "pg_catalog.txid_current_snapshot(), CASE WHEN 
 /// The pauses during which the stream is stopped to wait for a commit to become visible. Together they allow for a
 /// synchronous standby's reply.
 const PAUSES_MS: [u64; 5] = [0, 1, 4, 10, 25];
+/// How long to wait for writing transactions. A logged commit becomes visible at once, unless it waits for a
+/// synchronous standby, so the transactions that remain afterwards are still open.
+const VISIBILITY_TIMEOUT: Duration = Duration::from_millis(250);
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(3);
+const VISIBILITY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The transactions that every later statement sees.
 #[derive(Clone)]
@@ -66,55 +73,16 @@ pub(crate) fn may_split_record(end: Lsn) -> bool {
     end.0.trailing_zeros() >= SMALLEST_PAGE.trailing_zeros()
 }
 
-/// Where the stream stops.
+/// The transactions that may have been streamed although queries do not see them yet.
 #[derive(Default)]
-pub(crate) enum Until {
-    /// Only at the end of the poll.
-    #[default]
-    Deadline,
-    /// After the current transaction.
-    Boundary,
-    /// Before the first transaction that commits after this position.
-    Position(Lsn),
-    /// Before the first transaction that is not part of the horizon, or else at its end.
-    Horizon(Horizon),
-}
-
-/// Controls where the stream stops while a requested snapshot is in progress.
-#[derive(Default)]
-pub(crate) struct Gate {
-    pub(crate) until: Until,
-    /// The transactions that may have been streamed although queries do not see them yet.
-    pub(crate) unseen: Vec<u32>,
-    /// The first entry of `unseen` when the last wait timed out.
+pub(crate) struct UnseenTransactions {
+    pub(crate) xids: Vec<u32>,
+    /// The first entry of `xids` when the last wait timed out.
     overdue: Option<u32>,
 }
 
-impl Gate {
-    /// Whether the stream may begin the transaction that commits at `commit`.
-    pub(crate) fn admits(&mut self, xid: u32, commit: Lsn) -> bool {
-        match &self.until {
-            Until::Deadline => {
-                self.unseen.push(xid);
-                true
-            }
-            Until::Boundary => false,
-            Until::Position(end) => commit < *end,
-            Until::Horizon(horizon) => commit < horizon.end && horizon.sees(xid),
-        }
-    }
-
-    /// Whether a stream that is between transactions at this position stops.
-    pub(crate) fn is_reached(&self, position: Lsn) -> bool {
-        match &self.until {
-            Until::Deadline => false,
-            Until::Boundary => true,
-            Until::Position(end) => position >= *end,
-            Until::Horizon(horizon) => position >= horizon.end,
-        }
-    }
-
-    /// Adds to `unseen` the transactions that may have been streamed before the gate existed, possibly by another task.
+impl UnseenTransactions {
+    /// Adds the transactions that may have been streamed before this list existed, possibly by another task.
     /// A transaction keeps its locks until it is visible, so any that is not visible yet still holds a write lock on
     /// the tables.
     pub(crate) async fn add_writers(&mut self, database: &mut Database, tables: &[u32]) -> Result<()> {
@@ -129,7 +97,7 @@ impl Gate {
             joined(tables.iter().map(u32::to_string))
         );
         let rows = database.connection.query(&sql).await?;
-        self.unseen
+        self.xids
             .extend(rows.iter().filter_map(|row| parsed::<u32>(row, 0)));
         Ok(())
     }
@@ -137,29 +105,84 @@ impl Gate {
     /// Waits briefly until queries see every transaction that may have been streamed, and returns whether they do.
     pub(crate) async fn check_all_visible(&mut self, database: &mut Database) -> Result<bool> {
         let oldest = self
-            .unseen
+            .xids
             .first()
             .copied()
             .filter(|xid| self.overdue == Some(*xid));
 
         for pause in PAUSES_MS {
-            if self.unseen.is_empty() {
+            if self.xids.is_empty() {
                 break;
             }
             if pause > 0 {
                 // Stop waiting if the same transaction timed out last time, so that a long transaction does not slow
                 // the stream down at every attempt.
-                if self.unseen.first().copied() == oldest {
+                if self.xids.first().copied() == oldest {
                     break;
                 }
-                tokio::time::sleep(Duration::from_millis(pause)).await;
+                sleep(Duration::from_millis(pause)).await;
             }
             let rows = database.connection.query(&format!("SELECT {HORIZON}")).await?;
             let horizon = Horizon::parse(rows.first())?;
-            self.unseen.retain(|xid| !horizon.sees(*xid));
+            self.xids.retain(|xid| !horizon.sees(*xid));
         }
 
-        self.overdue = self.unseen.first().copied();
-        Ok(self.unseen.is_empty())
+        self.overdue = self.xids.first().copied();
+        Ok(self.xids.is_empty())
     }
+}
+
+/// Waits until queries see the commits to these tables that may have been streamed. Returns the tables for which that
+/// stays in doubt, each with the reason.
+pub(crate) async fn await_visibility(database: &mut Database, oids: &[u32]) -> Result<HashMap<u32, String>> {
+    let mut unseen = UnseenTransactions::default();
+    unseen.add_writers(database, oids).await?;
+    let standbys: Option<String> = database.value("SHOW synchronous_standby_names").await?;
+    let has_standbys = standbys.is_some_and(|names| !names.is_empty());
+    let deadline = Instant::now()
+        + if has_standbys {
+            STANDBY_TIMEOUT
+        } else {
+            VISIBILITY_TIMEOUT
+        };
+    while Instant::now() < deadline {
+        if unseen.check_all_visible(database).await? {
+            return Ok(HashMap::new());
+        }
+        sleep(VISIBILITY_PAUSE).await;
+    }
+    if has_standbys {
+        return unsettled_tables(database, &unseen.xids).await;
+    }
+    Ok(HashMap::new())
+}
+
+/// Returns the tables that these transactions write, unless the server shows that they are still open. Without
+/// `pg_read_all_stats`, it does not show what another user's session waits for.
+async fn unsettled_tables(database: &mut Database, xids: &[u32]) -> Result<HashMap<u32, String>> {
+    let sql = format!(
+        "WITH RECURSIVE written (oid, state) AS (SELECT l.relation, a.state \
+         FROM pg_catalog.pg_stat_activity a JOIN pg_catalog.pg_locks l ON l.pid = a.pid \
+         WHERE a.backend_xid::text = ANY ('{{{}}}') AND (a.wait_event = 'SyncRep' OR a.state IS NULL) \
+         AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
+         UNION SELECT i.inhparent, w.state FROM pg_catalog.pg_inherits i JOIN written w ON i.inhrelid = w.oid) \
+         SELECT oid, state, current_user FROM written",
+        joined(xids.iter().map(u32::to_string))
+    );
+
+    let mut unsettled = HashMap::new();
+    for row in database.connection.query(&sql).await? {
+        let reason = match row.text(1) {
+            Some(_) => {
+                "queries did not see a logged commit; check the server's synchronous standbys".to_owned()
+            }
+            None => format!(
+                "a transaction was either still open or waiting for a synchronous standby; verify again when it has \
+                 ended, or run `GRANT pg_read_all_stats TO {};` so that the two can be told apart",
+                quote_identifier(row.text(2).unwrap_or_default())
+            ),
+        };
+        unsettled.extend(parsed::<u32>(&row, 0).map(|oid| (oid, reason)));
+    }
+    Ok(unsettled)
 }

@@ -1,67 +1,21 @@
-//! The keys of an ordered source, and the values that the format implies for the others.
+//! Reads the settings of an ordered source.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_cdc::Polls;
-use towpath_connect::config_def::{ConfigWarning, Validator};
-use towpath_connect::{ConfigKey, ConfigMap, ConnectorError};
-use towpath_connector_kit::key::{flag, long};
+use towpath_connect::ConnectorError;
 use towpath_connector_kit::{SettingError, Values};
-use towpath_copy::connector::{CHECK_INTERVAL, KeyRules};
-use towpath_copy::keys::{ORDERED, topic, writer_keys};
+use towpath_copy::connector::CHECK_INTERVAL;
+use towpath_copy::keys::{ORDERED, topic};
 
 use super::Settings;
-use crate::keys::{Postgres, definition};
+use crate::keys::Postgres;
+use crate::keys::ordered::RULES;
 
+/// The name prefix of the schemas in which an ordered sink keeps its state and its staging tables.
+pub(super) const SINK_SCHEMA_PREFIX: &str = "_towpath_";
 const PUBLICATION_MODE: &str = "publication.autocreate.mode";
-
-/// The beginnings of the keys that an ordered source shares with the default format.
-const SHARED: [&str; 21] = [
-    "column.exclude.list",
-    "column.include.list",
-    "column.mask.",
-    "column.truncate.",
-    "custom.metric.tags",
-    "database.",
-    "driver.",
-    "guardrail.",
-    "offset.mismatch.strategy",
-    "plugin.name",
-    "publication.",
-    "replica.identity.autoset.values",
-    "replication.timeout.ms",
-    "schema.exclude.list",
-    "schema.include.list",
-    "slot.failover",
-    "slot.name",
-    "slot.retention.",
-    "status.update.interval.ms",
-    "table.",
-    "topic.prefix",
-];
-/// The keys that are rejected, because ignoring them would do harm: they keep data out of the topic or limit the slot's
-/// lifetime.
-const REFUSED: [&str; 6] = [
-    "skipped.operations",
-    "slot.drop.on.stop",
-    "slot.stream.params",
-    "snapshot.include.collection.list",
-    "snapshot.mode",
-    "snapshot.select.statement.overrides",
-];
-const IMPLIED: [(&str, &str); 4] = [
-    ("auto.backfill", "true"),
-    ("publish.via.partition.root", "true"),
-    ("skipped.operations", "none"),
-    ("snapshot.mode", "initial"),
-];
-
-const RULES: KeyRules = KeyRules {
-    shared: &SHARED,
-    refused: &REFUSED,
-    implied: &IMPLIED,
-};
 
 #[derive(Clone)]
 pub(crate) struct OrderedSettings {
@@ -69,21 +23,7 @@ pub(crate) struct OrderedSettings {
     pub(crate) check_interval: Duration,
 }
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
-    let mut keys = vec![
-        flag(ORDERED, false).doc(
-            "Whether table definitions, loads and whole transactions are written to the topic `PREFIX.ordered`, instead \
-             of Debezium's records. `publication.autocreate.mode` then defaults to `filtered`.",
-        ),
-        long(CHECK_INTERVAL, 1000).valid(Validator::Between(1, 60_000)).low().doc(
-            "With `copy.ordered`, the interval at which the catalog is checked for schema changes that no row change reveals.",
-        ),
-    ];
-    keys.extend(writer_keys());
-    keys
-}
-
-pub(crate) fn read_settings(values: &Values<'_, Postgres>) -> Result<Settings, SettingError> {
+pub(super) fn read_settings(values: &Values<'_, Postgres>) -> Result<Settings, SettingError> {
     if values.untrimmed(PUBLICATION_MODE).is_some() && values.is(PUBLICATION_MODE, "all_tables") {
         return Err(SettingError::new(
             PUBLICATION_MODE,
@@ -110,16 +50,13 @@ pub(crate) fn read_settings(values: &Values<'_, Postgres>) -> Result<Settings, S
     Ok(settings)
 }
 
-/// Warns about the keys of the format that is not in use.
-pub(crate) fn key_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
-    RULES.warnings(config, &definition())
-}
-
 #[cfg(test)]
 mod tests {
     use towpath_cdc::TableId;
+    use towpath_connect::ConfigMap;
 
     use super::*;
+    use crate::keys::ordered::key_warnings;
 
     fn config(entries: &[(&str, &str)]) -> ConfigMap {
         let base = [

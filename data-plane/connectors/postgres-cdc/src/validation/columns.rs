@@ -14,7 +14,7 @@ use super::identity::Identities;
 use super::publication::Publication;
 use super::tables::Table;
 use super::{Findings, names};
-use crate::catalog::publication::{Unpublished, unpublished_columns};
+use crate::catalog::unpublished::{Unpublished, unpublished_columns};
 use crate::debezium::record_key;
 use crate::server::database::{joined, parsed};
 use crate::settings::{Settings, UnreliableKeyMode};

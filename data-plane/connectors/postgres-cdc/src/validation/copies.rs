@@ -11,7 +11,7 @@ use super::advice::first_listed;
 use super::tables::Tables;
 use super::{Findings, names};
 use crate::catalog::survey::CatalogSnapshot;
-use crate::debezium::auto_backfill::Baseline;
+use crate::debezium::auto_backfill::{Baseline, flaws};
 use crate::settings::Settings;
 
 const TABLES: &str = "table.include.list";
@@ -33,11 +33,10 @@ pub(super) async fn check(
     let flaws = survey.tables.iter().filter_map(|table| {
         // Ignore an identity flaw if a replica identity is configured, because the task may still set that one.
         let is_final = settings.replica_identity(&table.listed.id).is_none();
-        let key_flaw = table
-            .key_flaw()
-            .or_else(|| survey.identity_flaw(table).filter(|_| is_final));
+        let key_flaw =
+            flaws::key_flaw(table).or_else(|| flaws::identity_flaw(&survey, table).filter(|_| is_final));
         let lacks_key = key_flaw.is_some();
-        let flaw = key_flaw.or_else(|| survey.layout_flaw(table, settings))?;
+        let flaw = key_flaw.or_else(|| flaws::layout_flaw(table, settings))?;
         Some((
             format!("the table {} cannot be copied: {flaw}", table.name),
             lacks_key,

@@ -9,8 +9,9 @@ use towpath_postgres_wire::{Connection, Error};
 use super::script::Script;
 use super::tables::{Table, Tables};
 use super::{Findings, names};
-use crate::catalog::identity_trigger::{self, KEY};
+use crate::catalog::identity_trigger;
 use crate::catalog::survey::Publication;
+use crate::keys::TRIGGER_KEY;
 use crate::server::database::parsed;
 use crate::settings::Settings;
 
@@ -78,17 +79,17 @@ impl Risks {
         if settings.publication.requires_trigger {
             let message = "the event trigger is missing or disabled; as a superuser, run the SQL script that `kcctl replicate` \
                            prints, which is also this key's recommended value";
-            findings.error(KEY, message.to_owned());
+            findings.error(TRIGGER_KEY, message.to_owned());
             let mut script = Script::default();
             script.add_trigger(sql.clone(), settings);
-            findings.recommend(KEY, vec![script.text()]);
+            findings.recommend(TRIGGER_KEY, vec![script.text()]);
             return Some(sql);
         }
 
         let names = self.keyless_partitioned.as_ref()?;
         let fix = format!(
-            "set `REPLICA IDENTITY FULL` on each new partition in its transaction, or set `{KEY}=true` to get an event trigger \
-             that does so"
+            "set `REPLICA IDENTITY FULL` on each new partition in its transaction, or set `{TRIGGER_KEY}=true` to get an \
+             event trigger that does so"
         );
         warn(
             findings,
@@ -144,7 +145,7 @@ impl GeneratedRisks {
         if let Some(names) = &self.filtered {
             let fix = format!(
                 "a row condition does not need `REPLICA IDENTITY FULL`, so set `REPLICA IDENTITY DEFAULT`, also on \
-                 partitions, or set `{KEY}=true` to get an event trigger that keeps the table writable"
+                 partitions, or set `{TRIGGER_KEY}=true` to get an event trigger that keeps the table writable"
             );
             warn(findings, &format!("a virtual column is added to {names}"), &fix);
         }

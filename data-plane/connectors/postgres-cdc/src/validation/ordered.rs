@@ -28,7 +28,7 @@ use super::copies::check_policies;
 use super::publication::Publication;
 use super::script::Script;
 use super::server::Server;
-use crate::ordered::{Definitions, FlawKind};
+use crate::ordered::{Definitions, FlawKind, stored_bytes};
 use crate::server::database::joined;
 use crate::settings::{Creation, Settings};
 
@@ -79,7 +79,7 @@ pub(super) async fn check(
     mut script: Script,
     findings: &mut Findings,
 ) -> Result<()> {
-    if let Some(finding) = size_finding(definitions.stored_bytes()) {
+    if let Some(finding) = size_finding(stored_bytes(definitions)) {
         findings.error(TABLES, format!("{}; {}", finding.message, finding.fix));
     }
     let mut tables = Vec::from_iter(&definitions.tables);

@@ -2,10 +2,11 @@
 
 use towpath_postgres_wire::{Connection, Error, Tuple, quote_identifier, quote_literal};
 
-use super::{Findings, HOSTNAME, USER, session_tag};
+use super::{Findings, HOSTNAME, USER};
 use crate::claims::SERVER_START;
 use crate::server::database::{is_true, parsed};
 use crate::server::history::DATABASE_OID;
+use crate::server::monitor::session_tag;
 use crate::server::standby_names::{STANDBY_NAMES, StandbyMatch};
 use crate::settings::Settings;
 

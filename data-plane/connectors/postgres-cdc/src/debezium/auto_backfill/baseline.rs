@@ -12,6 +12,7 @@ use towpath_postgres_wire::{Relation, quote_literal};
 use tracing::info;
 
 use super::check::read_survey;
+use super::flaws::flaw;
 use crate::catalog::fingerprint::{Column, Fingerprint, Reaction, hash};
 use crate::catalog::survey::CatalogSnapshot;
 use crate::debezium::records::Records;
@@ -348,7 +349,7 @@ pub(crate) async fn select_for_snapshot(
 
 fn withhold_flawed(survey: &CatalogSnapshot, database: &Database, records: &mut Records) {
     for table in &survey.tables {
-        if let Some(flaw) = survey.flaw(table, &database.settings) {
+        if let Some(flaw) = flaw(survey, table, &database.settings) {
             records.common.requests.withhold(&table.name, &flaw);
         }
     }

@@ -9,6 +9,7 @@ use towpath_connect::{ConnectorError, Finding, Result};
 use towpath_postgres_wire::Lsn;
 
 use super::baseline::{Baseline, TableKey};
+use super::flaws::flaw;
 use super::probes::{empty_partitions, intact_relations};
 use crate::catalog::comparison::{Comparison, Verdict};
 use crate::catalog::fingerprint::{Fingerprint, Reaction};
@@ -126,7 +127,7 @@ impl Check {
         let action = |table: &Surveyed| {
             let key = TableKey::new(&table.name);
             let name = &table.name;
-            if let Some(flaw) = self.survey.flaw(table, settings) {
+            if let Some(flaw) = flaw(&self.survey, table, settings) {
                 return (requests.withheld_reason(name) != Some(flaw.as_str()))
                     .then_some(Action::Withhold(flaw));
             }

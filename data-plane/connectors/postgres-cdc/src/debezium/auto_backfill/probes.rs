@@ -10,6 +10,7 @@ use towpath_postgres_wire::Tuple;
 
 use super::baseline::{Baseline, TableKey};
 use crate::catalog::fingerprint::{Column, Fingerprint, Reaction, Storage};
+use crate::catalog::probes::{is_file_empty, probe};
 use crate::catalog::survey::{CatalogSnapshot, Relation, Surveyed};
 use crate::server::database::{Database, is_true, parsed};
 
@@ -114,17 +115,6 @@ pub(super) async fn empty_partitions(
     Ok(empty)
 }
 
-/// Returns whether a table's file is empty, or `None` if it cannot be measured.
-pub(crate) async fn is_file_empty(database: &mut Database, storage: Storage) -> Result<Option<bool>> {
-    let Storage { oid, file, .. } = storage;
-    // A truncation after the survey must not count, so the file is compared after it is measured.
-    let sql = format!(
-        "SET LOCAL lock_timeout = 10; SELECT size = 0 FROM pg_catalog.pg_relation_size({oid}) size \
-         WHERE CASE WHEN size >= 0 THEN pg_catalog.pg_relation_filenode({oid}) = {file} END"
-    );
-    Ok(probe(database, &sql).await?.map(|row| is_true(&row, 0)))
-}
-
 /// Whether the table, which has just been described, was replaced or got another record key after the last check.
 pub(crate) async fn has_unchecked_key(
     database: &mut Database,
@@ -144,13 +134,4 @@ pub(crate) async fn has_unchecked_key(
     let key = database.settings.common.filters.key_of(table).into_iter();
     let key: Vec<_> = key.map(|index| table.columns[index].name.as_str()).collect();
     Ok(!print.has_key(oid, &columns, &key))
-}
-
-/// Runs a query for one row. Returns `None` if the server rejects the query, for example because the table is locked.
-pub(crate) async fn probe(database: &mut Database, sql: &str) -> Result<Option<Tuple>> {
-    match database.connection.query(sql).await {
-        Ok(mut rows) => Ok(rows.pop()),
-        Err(error) if error.code().is_some() => Ok(None),
-        Err(error) => Err(error.into()),
-    }
 }

@@ -15,9 +15,10 @@ use tracing::warn;
 
 use super::baseline::{Baseline, TableKey, decode, encode};
 use super::check::read_survey;
-use super::probes::{has_attached_rows, intact_relations, probe};
+use super::probes::{has_attached_rows, intact_relations};
 use crate::catalog::comparison::Comparison;
 use crate::catalog::fingerprint::{Fingerprint, Storage, digest};
+use crate::catalog::probes::probe;
 use crate::catalog::publishing::change_publication;
 use crate::catalog::survey::{Attribute, CatalogSnapshot, Surveyed, oid_array};
 use crate::server::database::{Database, is_true, parsed, quoted};

@@ -13,8 +13,8 @@ use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_postgres_types::ListedTable;
 use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_identifier, quote_literal};
 
-use crate::catalog::publication::row_filters;
 use crate::debezium::captured::Captured;
+use crate::debezium::row_filters::row_filters;
 use crate::server::database::{Database, LIMIT_UNREAD, LOCK_NOT_AVAILABLE, joined, parsed, rows_of};
 use crate::server::visibility::{HORIZON, Horizon};
 use crate::settings::Settings;

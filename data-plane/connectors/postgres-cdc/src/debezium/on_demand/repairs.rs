@@ -9,9 +9,9 @@ use towpath_connect::Result;
 
 use super::chunks::{Reader, find, is_locked};
 use super::{Content, OnDemand, RETRY_DELAY};
-use crate::catalog::publication::row_filters;
 use crate::debezium::auto_backfill::has_unchecked_key;
 use crate::debezium::records::Records;
+use crate::debezium::row_filters::row_filters;
 use crate::debezium::stream::Stream;
 
 impl OnDemand {
@@ -68,6 +68,6 @@ async fn open(table: &str, stream: &mut Stream, records: &mut Records) -> Result
         return Err(Repairs::withheld_error());
     }
     let gate = stream.gate.get_or_insert_default();
-    gate.add_writers(database, &[reader.oid]).await?;
+    gate.unseen.add_writers(database, &[reader.oid]).await?;
     Ok(reader)
 }

@@ -8,8 +8,8 @@ use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_postgres_types::ListedTable;
 use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
 
-use crate::catalog::publication::row_filters;
 use crate::debezium::captured::Captured;
+use crate::debezium::row_filters::row_filters;
 use crate::server::database::{Database, LIMIT_UNREAD, joined, parsed, quoted, rows_of};
 
 /// The smallest table that is split among several connections.

@@ -8,9 +8,10 @@ use towpath_postgres_types::Described;
 use towpath_postgres_wire::{Cell, Message, Relation, RelationColumn, Tuple};
 
 use super::reselect::{Selected, select};
-use crate::catalog::publication::unpublished_columns;
-use crate::debezium::captured::{Captured, updated_cells};
+use crate::catalog::unpublished::unpublished_columns;
+use crate::debezium::captured::Captured;
 use crate::server::database::Database;
+use crate::server::feed::updated_cells;
 use crate::settings::Settings;
 
 /// A query blocks the stream of all tables. If a lock is held for longer than this, the table needs a backfill.

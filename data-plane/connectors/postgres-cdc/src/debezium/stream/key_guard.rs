@@ -8,10 +8,10 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_types::{Described, KeyFlaw};
 use towpath_postgres_wire::{Cell, Message, Relation, Tuple};
 
-use crate::catalog::publication::unpublished_columns;
-use crate::debezium::captured::updated_cells;
+use crate::catalog::unpublished::unpublished_columns;
 use crate::debezium::record_key;
 use crate::server::database::{Database, quoted};
+use crate::server::feed::updated_cells;
 use crate::settings::UnreliableKeyMode;
 
 /// The record key of one table.

@@ -17,13 +17,13 @@ use tracing::{info, warn};
 use super::without_empty_tables;
 use crate::catalog::publication::{self, Prepared};
 use crate::debezium::auto_backfill::{self, Arrival, Baseline, Watch};
-use crate::debezium::gap::{DelayedFailure, Gap, skipped_changes};
+use crate::debezium::gap::{self, DelayedFailure, skipped_changes};
 use crate::debezium::on_demand::OnDemand;
 use crate::debezium::records::Records;
 use crate::debezium::snapshot::{Snapshot, YieldingSnapshot};
 use crate::debezium::stream::Stream;
 use crate::server::database::{Database, UNDEFINED_TABLE};
-use crate::server::history::{FormerPrimary, Server};
+use crate::server::history::{FormerPrimary, Gap, Server};
 use crate::server::monitor::Monitor;
 use crate::server::position::{Position, ServerId};
 use crate::server::slot::{self, Created, PendingSlot, Slot};
@@ -348,7 +348,7 @@ impl Capture {
             let stored = position.server.as_ref().and_then(|stored| stored.run);
             self.former_primary
                 .note_runs(stored, server.id().run, &settings.slot.name);
-            let gap = Gap::find(database, &server, found.as_ref(), position, self.seen_slot).await?;
+            let gap = gap::find(database, &server, found.as_ref(), position, self.seen_slot).await?;
             let Some(gap) = gap else {
                 if let Some(slot) = &found {
                     self.continue_from(slot, server.id());
@@ -370,7 +370,7 @@ impl Capture {
                 self.report_gap();
             }
         } else if !(settings.truncates_copies && self.snapshot.is_some())
-            && Box::pin(Gap::follows_previous_position(database, &server, found.as_ref())).await
+            && Box::pin(gap::follows_previous_position(database, &server, found.as_ref())).await
         {
             self.records
                 .common
@@ -392,7 +392,7 @@ impl Capture {
         self.wait_for_slot(database).await.map(Some)
     }
 
-    /// Adopts a slot in which [`Gap::find`] has found no gap.
+    /// Adopts a slot in which [`gap::find`] has found no gap.
     fn continue_from(&mut self, slot: &Slot, server: ServerId) {
         let Records {
             position,
@@ -460,7 +460,7 @@ impl Capture {
 
     /// Returns the gap's error. If the offset has to record the gap first, records it and delays the failure instead.
     fn fail_at(&mut self, gap: &Gap) -> Result<()> {
-        let error = gap.error(&self.records.position, &self.settings, &self.connector);
+        let error = gap::error(gap, &self.records.position, &self.settings, &self.connector);
         let (Gap::Rewound(reason) | Gap::Consumed(reason)) = gap else {
             return Err(error);
         };

@@ -9,8 +9,10 @@ use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
 
 use super::{Definition, field, grouped, oid_of};
 use crate::catalog::fingerprint::EXCLUDED;
-use crate::catalog::publication::{LACKS_IDENTITY, partly_published_tables, publish_generated_sql};
+use crate::catalog::generated::publish_generated_sql;
+use crate::catalog::publication::LACKS_IDENTITY;
 use crate::catalog::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
+use crate::catalog::unpublished::partly_published_tables;
 use crate::server::database::{is_true, quoted};
 use crate::settings::{Creation, Settings};
 

@@ -9,7 +9,7 @@ use towpath_copy::messages::{Column, Secrets};
 use super::types::Member;
 use super::{Definition, Flaw, FlawKind, oid_of};
 use crate::catalog::fingerprint::EXCLUDED;
-use crate::catalog::inheritance::Lineage;
+use crate::catalog::lineage::Lineage;
 use crate::ordered::rows::Treatment;
 
 impl Definition {

@@ -10,7 +10,7 @@ use towpath_copy::messages::{Catalog, Prune};
 use towpath_postgres_wire::Lsn;
 
 use super::Session;
-use crate::debezium::auto_backfill::probes::is_file_empty;
+use crate::catalog::probes::is_file_empty;
 use crate::ordered::tables::Need;
 
 const REQUESTED: &str = "a resync was requested";

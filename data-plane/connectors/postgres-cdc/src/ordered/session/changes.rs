@@ -10,10 +10,10 @@ use towpath_postgres_wire::{Cell, Lsn, Message, Received, Relation, Tuple};
 use super::Session;
 use super::upserts::{KeyedChanges, MatchingKeys, Unsent, Upserts};
 use crate::catalog::survey::Surveyed;
-use crate::debezium::captured::updated_cells;
 use crate::ordered::layouts::Mapping;
 use crate::ordered::tables::Need;
 use crate::server::database::is_true;
+use crate::server::feed::updated_cells;
 
 /// Rows share allocations of this size.
 const BUFFER_BYTES: usize = 64 << 10;

@@ -9,8 +9,7 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_wire::{Connection, Error, Lsn, ReplicationReader, quote_identifier, quote_literal};
 
 use super::status::Status;
-use crate::ordered::prepare_session;
-use crate::server::database::{is_true, joined, parsed};
+use crate::server::database::{is_true, joined, parsed, prepare_ordered_session};
 use crate::server::monitor::Monitor;
 use crate::server::standby_names::{STANDBY_NAMES, StandbyMatch};
 use crate::settings::Settings;
@@ -52,7 +51,7 @@ pub(super) struct Login {
 impl Login {
     pub(super) async fn prepare(mut connection: Connection, settings: &Settings) -> Result<Self> {
         if settings.ordered.is_some() {
-            prepare_session(&mut connection).await?;
+            prepare_ordered_session(&mut connection).await?;
         }
         let sql = format!(
             "SELECT pg_catalog.pg_postmaster_start_time(), {STANDBY_NAMES}, pg_catalog.current_setting('application_name'), \
