@@ -8,7 +8,9 @@ mod strimzi;
 mod walk;
 mod yaml;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
@@ -20,6 +22,7 @@ pub(crate) use self::error::DocumentError;
 pub(crate) use self::walk::SOURCE_FILE;
 
 const STDIN: &str = "-";
+const STDIN_ORIGIN: &str = "standard input";
 const CLASS: &str = "connector.class";
 /// The fields that `describe` prints besides `name` and `config`. They are ignored without a warning.
 const DESCRIBED: [&str; 9] = [
@@ -105,7 +108,7 @@ impl Input {
     pub(crate) fn read(&mut self, files: &[PathBuf]) -> Result<(), DocumentError> {
         for file in files {
             if file.as_os_str() == STDIN {
-                self.parse(&read_stdin()?, "standard input", None, Found::Named)?;
+                self.parse(&read_stdin()?, STDIN_ORIGIN, None, Found::Named)?;
             } else if file.is_dir() {
                 walk::read_directory(self, file)?;
                 continue;
@@ -126,18 +129,18 @@ impl Input {
     }
 
     fn read_file(&mut self, path: &Path, found: Found) -> Result<(), DocumentError> {
-        let (text, origin) = read_text(path)?;
-        self.parse(&text, &origin, Syntax::from_path(path), found)
+        let (bytes, origin) = read_bytes(path)?;
+        self.parse(&bytes, &origin, Syntax::from_path(path), found)
     }
 
     fn parse(
         &mut self,
-        text: &str,
+        bytes: &[u8],
         origin: &str,
         syntax: Option<Syntax>,
         found: Found,
     ) -> Result<(), DocumentError> {
-        let (parsed, repeated) = parse_values(text, origin, syntax)?;
+        let (parsed, repeated) = parse_values(&decode(bytes, origin, syntax)?, origin, syntax)?;
         let mut values = Vec::new();
         let before = self.documents.len();
         for value in parsed {
@@ -262,6 +265,23 @@ fn flatten(mut value: Value, values: &mut Vec<Value>) {
     }
 }
 
+/// Decodes a document. Only properties may be in Latin-1.
+fn decode<'a>(bytes: &'a [u8], origin: &str, syntax: Option<Syntax>) -> Result<Cow<'a, str>, DocumentError> {
+    match properties::decode(bytes) {
+        Ok(text) if is_properties(&text, syntax) => Ok(text),
+        Ok(_) | Err(_) => decode_text(bytes, origin),
+    }
+}
+
+fn is_properties(text: &str, syntax: Option<Syntax>) -> bool {
+    // Ignore indented lines, because they may be part of a YAML string, as in a ConfigMap.
+    let assigns_class = |line: &str| {
+        line.split_once('=')
+            .is_some_and(|(key, _)| key.trim_end() == CLASS)
+    };
+    syntax == Some(Syntax::Properties) || (syntax.is_none() && text.lines().any(assigns_class))
+}
+
 /// Parses `text` as JSON if it starts like JSON, and otherwise as properties or YAML. A YAML file may also contain JSON.
 /// Also returns a [repeated key](repeated), which is an error in YAML.
 fn parse_values(
@@ -285,12 +305,7 @@ fn parse_values(
         }
     }
 
-    // Ignore indented lines, because they may be part of a YAML string, as in a ConfigMap.
-    let assigns_class = |line: &str| {
-        line.split_once('=')
-            .is_some_and(|(key, _)| key.trim_end() == CLASS)
-    };
-    if syntax == Some(Syntax::Properties) || (syntax.is_none() && text.lines().any(assigns_class)) {
+    if is_properties(text, syntax) {
         let entries =
             properties::parse(text).map_err(|source| DocumentError::Properties { origin, source })?;
         let repeated = repeated::among(entries.iter().map(|(key, _)| key));
@@ -319,35 +334,46 @@ impl Syntax {
 
 /// Reads one JSON document from a file or standard input.
 pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Result<T, DocumentError> {
-    let (text, origin) = if file.as_os_str() == STDIN {
-        (read_stdin()?, "standard input".to_owned())
+    let (bytes, origin) = if file.as_os_str() == STDIN {
+        (read_stdin()?, STDIN_ORIGIN.to_owned())
     } else {
-        read_text(file)?
+        read_bytes(file)?
     };
-    serde_json::from_str(&json_comments::blanked(&text))
+    serde_json::from_str(&json_comments::blanked(&decode_text(&bytes, &origin)?))
         .map_err(|source| DocumentError::Json { origin, source })
 }
 
-fn read_stdin() -> Result<String, DocumentError> {
-    text::read_stdin().map_err(|source| DocumentError::Read {
-        origin: "standard input".into(),
-        source,
-    })
+fn read_stdin() -> Result<Vec<u8>, DocumentError> {
+    let mut bytes = Vec::new();
+    io::stdin()
+        .read_to_end(&mut bytes)
+        .map_err(|source| DocumentError::Read {
+            origin: STDIN_ORIGIN.to_owned(),
+            source,
+        })?;
+    Ok(bytes)
 }
 
 /// Returns the contents of a file and a description of the file for error messages.
-fn read_text(path: &Path) -> Result<(String, String), DocumentError> {
+fn read_bytes(path: &Path) -> Result<(Vec<u8>, String), DocumentError> {
     if !path.exists() {
         return Err(DocumentError::Missing(
             std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
         ));
     }
     let origin = format!("file `{}`", path.display());
-    let text = text::read(path).map_err(|source| DocumentError::Read {
+    let bytes = std::fs::read(path).map_err(|source| DocumentError::Read {
         origin: origin.clone(),
         source,
     })?;
-    Ok((text, origin))
+    Ok((bytes, origin))
+}
+
+fn decode_text<'a>(bytes: &'a [u8], origin: &str) -> Result<Cow<'a, str>, DocumentError> {
+    text::decode(bytes).map_err(|cause| DocumentError::Read {
+        origin: origin.to_owned(),
+        source: cause.into(),
+    })
 }
 
 impl Document {

@@ -12,6 +12,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use towpath_config_files::text;
 use towpath_types::database_url::{DatabaseUrl, split_port};
 
 use crate::printer::Printer;
@@ -179,20 +180,22 @@ fn read_private(path: &Path) -> io::Result<String> {
     if metadata.permissions().mode() & 0o077 != 0 {
         return Err(io::Error::other("other users have access; run `chmod 600` on it"));
     }
-    Ok(String::from_utf8_lossy(&std::fs::read(path)?).into_owned())
+    text::read(path)
 }
 
 /// Finds the login's password in a `.pgpass` file. As in libpq, the first matching line decides, even if its password
 /// is empty.
 fn find_password(file: &str, key: &[String; 4]) -> Option<String> {
-    let lines = file.trim_start_matches('\u{feff}').lines();
-    let password = lines.filter(|line| !line.starts_with('#')).find_map(|line| {
-        let mut rest = line.trim_end_matches('\r');
-        for wanted in key {
-            rest = rest.strip_prefix("*:").or_else(|| strip_field(rest, wanted))?;
-        }
-        Some(unescape(rest))
-    });
+    let password = file
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .find_map(|line| {
+            let mut rest = line.trim_end_matches('\r');
+            for wanted in key {
+                rest = rest.strip_prefix("*:").or_else(|| strip_field(rest, wanted))?;
+            }
+            Some(unescape(rest))
+        });
     password.filter(|password| !password.is_empty())
 }
 

@@ -1,8 +1,9 @@
 //! `towpath credentials`: generates password and token hashes for an access file.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, BufRead as _, IsTerminal as _};
 
 use clap::Subcommand;
+use towpath_config_files::text;
 use towpath_server::{hash_password, new_token};
 
 use crate::printer::Printer;
@@ -21,8 +22,12 @@ pub(crate) fn run(command: CredentialsCommand, printer: &mut Printer) -> io::Res
             if io::stdin().is_terminal() {
                 printer.error("Password (visible as you type):");
             }
-            let line = io::stdin().lines().next().transpose()?.unwrap_or_default();
-            let password = line.trim_start_matches('\u{feff}');
+            let mut line = Vec::new();
+            io::stdin().lock().read_until(b'\n', &mut line)?;
+            let line = text::decode(&line)
+                .map_err(|cause| io::Error::other(format!("the password cannot be read: {cause}")))?;
+
+            let password = line.lines().next().unwrap_or_default();
             if password.is_empty() {
                 return Err(io::Error::other(
                     "the password is empty: write it to standard input",

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use serde::Deserialize;
+use towpath_config_files::text;
 use towpath_raft::DEFAULT_ELECTION_TIMEOUT;
 use towpath_telemetry::{LogFormat, LogFormatError};
 use towpath_transport::SettingError;
@@ -243,11 +244,11 @@ impl NodeArgs {
 }
 
 fn read(path: PathBuf) -> Result<Settings, SettingsError> {
-    let text = match std::fs::read(&path) {
+    let text = match text::read(&path) {
         Ok(text) => text,
         Err(source) => return Err(SettingsError::Read { path, source }),
     };
-    serde_json::from_slice(&text).map_err(|source| SettingsError::Parse { path, source })
+    serde_json::from_str(&text).map_err(|source| SettingsError::Parse { path, source })
 }
 
 impl Settings {

@@ -4,7 +4,8 @@
 use indexmap::IndexMap;
 use serde_json::value::RawValue;
 use towpath_config_files::json_comments;
-use towpath_connect::properties::{self, PropertiesError};
+use towpath_config_files::properties::{self, PropertiesError};
+use towpath_config_files::text::{self, DecodeError};
 use towpath_types::{ConnectorConfig, TargetState};
 
 const NAME: &str = "name";
@@ -42,6 +43,12 @@ pub enum ConnectorFileError {
         word: String,
         expected: &'static str,
     },
+    #[error("Connector configuration at '{path}' could not be read as text")]
+    Encoding {
+        path: String,
+        #[source]
+        source: DecodeError,
+    },
     #[error("Connector configuration at '{path}' is malformed JSON")]
     Malformed {
         path: String,
@@ -61,11 +68,21 @@ pub enum ConnectorFileError {
 /// # Errors
 /// When the content is not a valid connector definition.
 pub fn parse(path: &str, content: &[u8]) -> Result<ConnectorFile, ConnectorFileError> {
-    // A leading `{` means JSON, because no realistic property name starts with one.
-    let json = properties::decode(content).map(|text| json_comments::blanked(&text));
-    let Some(json) = json.filter(|text| text.trim_start().starts_with('{')) else {
-        return from_properties(path, content);
+    let undecodable = |source| ConnectorFileError::Encoding {
+        path: path.to_owned(),
+        source,
     };
+
+    // A leading `{` means JSON, because no realistic property name starts with one.
+    let as_properties = properties::decode(content).map_err(undecodable)?;
+    if !json_comments::blanked(&as_properties)
+        .trim_start()
+        .starts_with('{')
+    {
+        return from_properties(path, &as_properties);
+    }
+
+    let json = json_comments::blanked(&text::decode(content).map_err(undecodable)?);
     let object: Object = serde_json::from_str(&json).map_err(|source| ConnectorFileError::Malformed {
         path: path.to_owned(),
         source,
@@ -76,16 +93,12 @@ pub fn parse(path: &str, content: &[u8]) -> Result<ConnectorFile, ConnectorFileE
     }
 }
 
-fn from_properties(path: &str, content: &[u8]) -> Result<ConnectorFile, ConnectorFileError> {
-    let properties = properties::parse_bytes(content).map_err(|source| ConnectorFileError::Properties {
+fn from_properties(path: &str, text: &str) -> Result<ConnectorFile, ConnectorFileError> {
+    let entries = properties::parse(text).map_err(|source| ConnectorFileError::Properties {
         path: path.to_owned(),
         source,
     })?;
-    let config = properties
-        .iter()
-        .map(|(key, value)| (key, value.unwrap_or_default()))
-        .collect();
-    flat(path, config)
+    flat(path, entries.into_iter().collect())
 }
 
 fn flat(path: &str, config: ConnectorConfig) -> Result<ConnectorFile, ConnectorFileError> {

@@ -2,20 +2,15 @@
 //! secrets files.
 
 pub use towpath_config_files::properties::PropertiesError;
-pub use towpath_config_files::text::decode;
 
 use crate::config::ConfigMap;
 
-/// Parses the contents of a properties file. Java assumes Latin-1, but most files today are UTF-8, so Latin-1 is used
-/// only if [`decode`] fails.
+/// Parses the contents of a properties file, in UTF-8, in UTF-16 with a byte order mark, or else in Latin-1.
 ///
 /// # Errors
-/// See [`parse`].
+/// If the bytes are not text, or an escape sequence is malformed.
 pub fn parse_bytes(bytes: &[u8]) -> Result<ConfigMap, PropertiesError> {
-    match decode(bytes) {
-        Some(text) => parse(&text),
-        None => parse(&bytes.iter().map(|byte| char::from(*byte)).collect::<String>()),
-    }
+    parse(&towpath_config_files::properties::decode(bytes)?)
 }
 
 /// Parses properties text. If a key is repeated, the last value wins.

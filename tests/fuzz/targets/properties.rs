@@ -6,7 +6,7 @@ use towpath_connect::properties;
 
 fuzz_target!(|input: &[u8]| {
     let read = properties::parse_bytes(input);
-    let Some(text) = properties::decode(input) else {
+    let Ok(text) = towpath_config_files::properties::decode(input) else {
         return;
     };
     // The same text in UTF-16 must parse to the same result.

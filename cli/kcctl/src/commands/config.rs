@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use towpath_config_files::{properties, text};
+use towpath_config_files::properties::{self, PropertiesError};
 
 use crate::args::{GlobalArgs, OutputArgs};
 use crate::contexts::{Context, Contexts, DEFAULT_CLUSTER};
@@ -143,15 +143,14 @@ fn set_context(
 }
 
 fn client_config(args: &SetContextArgs) -> Result<Vec<(String, String)>, CommandError> {
-    let parse =
-        |text: &str| properties::parse(text).map_err(|cause| CommandError::ClientConfig(cause.into()));
+    let malformed = |cause: PropertiesError| CommandError::ClientConfig(cause.into());
     let mut entries = Vec::new();
     if let Some(path) = &args.client_config_file {
-        let text = text::read(path).map_err(|source| CommandError::PropertiesFile {
+        let bytes = std::fs::read(path).map_err(|source| CommandError::PropertiesFile {
             path: path.clone(),
             source,
         })?;
-        entries.extend(parse(&text)?);
+        entries.extend(properties::parse_bytes(&bytes).map_err(malformed)?);
     }
     for setting in &args.client_config {
         // A properties file may have a key without a value, but on the command line such an entry is usually the rest
@@ -160,7 +159,7 @@ fn client_config(args: &SetContextArgs) -> Result<Vec<(String, String)>, Command
         if setting.split(',').any(is_bare) {
             return Err(CommandError::ClientConfig("an entry has no `=`".into()));
         }
-        entries.extend(parse(&setting.replace(',', "\n"))?);
+        entries.extend(properties::parse(&setting.replace(',', "\n")).map_err(malformed)?);
     }
     Ok(entries)
 }

@@ -4,7 +4,12 @@ use super::*;
 
 fn parse(text: &str, is_yaml: bool) -> Result<Input, DocumentError> {
     let mut input = Input::default();
-    input.parse(text, "file `x`", is_yaml.then_some(Syntax::Yaml), Found::Named)?;
+    input.parse(
+        text.as_bytes(),
+        "file `x`",
+        is_yaml.then_some(Syntax::Yaml),
+        Found::Named,
+    )?;
     Ok(input)
 }
 
@@ -266,5 +271,24 @@ fn a_skipped_resource_that_may_define_a_connector_prevents_pruning() {
     ] {
         let input = parse(&format!("{{apiVersion: v1, {fields}}}"), true).unwrap();
         assert_eq!(input.skipped[0].may_hold, expected, "{fields}");
+    }
+}
+
+#[test]
+fn only_properties_may_be_in_latin_1() {
+    let read = |bytes: &[u8], syntax| {
+        let mut input = Input::default();
+        input
+            .parse(bytes, "file `x`", syntax, Found::Named)
+            .map(|()| input)
+    };
+
+    for syntax in [Some(Syntax::Properties), None] {
+        let input = read(b"connector.class=C\ntopic=gr\xfcn", syntax).unwrap();
+        assert_eq!(input.documents[0].config.get("topic"), Some("grün"));
+    }
+    for syntax in [Some(Syntax::Json), Some(Syntax::Yaml), None] {
+        let read = read(b"{\"connector.class\": \"gr\xfcn\"}", syntax);
+        assert!(matches!(read, Err(DocumentError::Read { .. })));
     }
 }

@@ -4,9 +4,7 @@ use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use towpath_config_files::text;
-
-use super::{CLASS, DocumentError, Found, Input, MayHold, Syntax, read_text};
+use super::{CLASS, DocumentError, Found, Input, MayHold, Syntax, decode_text, read_bytes};
 
 /// The file that names a directory as the source of its connectors, for `--prune`.
 pub(crate) const SOURCE_FILE: &str = ".kcctl-source";
@@ -142,11 +140,14 @@ fn search(path: &Path) -> MayHold {
     if is_markdown || path.metadata().is_ok_and(|file| file.len() > MAX_SEARCHED_BYTES) {
         return MayHold::Nothing;
     }
-    let Ok(bytes) = std::fs::read(path) else {
+    let Ok(mut bytes) = std::fs::read(path) else {
         return MayHold::Anything;
     };
-    let text = text::decode(&bytes).unwrap_or_else(|| String::from_utf8_lossy(&bytes));
-    if text.contains(CLASS) || text.contains("KafkaConnector") {
+
+    // The file need not be text. Without its NULs, ASCII in UTF-16 is found too.
+    bytes.retain(|byte| *byte != 0);
+    let has = |word: &str| bytes.windows(word.len()).any(|window| window == word.as_bytes());
+    if has(CLASS) || has("KafkaConnector") {
         MayHold::Anything
     } else {
         MayHold::Nothing
@@ -158,7 +159,8 @@ fn source_name(directory: &Path) -> Result<Option<String>, DocumentError> {
     if !path.exists() {
         return Ok(None);
     }
-    let (text, origin) = read_text(&path)?;
+    let (bytes, origin) = read_bytes(&path)?;
+    let text = decode_text(&bytes, &origin)?;
     let name = text.trim();
     if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "._-/".contains(c)) {
         return Err(DocumentError::SourceName { origin });

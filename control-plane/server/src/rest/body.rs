@@ -8,13 +8,12 @@ use indexmap::IndexMap;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use towpath_config_files::json_comments;
+use towpath_config_files::text::{self, DecodeError};
 use towpath_types::{ConnectorConfig, TargetState};
 
 use crate::app::NewConnector;
 
 pub(crate) use offsets::offsets;
-
-const UTF8_BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BodyError {
@@ -22,6 +21,8 @@ pub(crate) enum BodyError {
     Missing,
     #[error("Malformed JSON: {0}")]
     Malformed(serde_json::Error),
+    #[error("Malformed JSON: {0}")]
+    Encoding(DecodeError),
     #[error(
         "Malformed JSON: the body has no line breaks, so a comment hides the rest of it. `curl -d @FILE` removes line \
          breaks: use `curl --data-binary @FILE`"
@@ -62,10 +63,10 @@ pub(crate) fn without_comments(body: Bytes) -> Result<Bytes, BodyError> {
     let json = json_comments::blanked(text);
 
     let ends_in_comment = json.trim_end().len() < text.trim_end().len();
+    let is_cut_off = |json: &str| serde_json::from_str::<IgnoredAny>(json).is_err_and(|error| error.is_eof());
     if ends_in_comment
         && !text.trim_end().contains(['\n', '\r'])
-        && serde_json::from_str::<IgnoredAny>(json.trim_start_matches('\u{feff}'))
-            .is_err_and(|error| error.is_eof())
+        && text::decode(json.as_bytes()).is_ok_and(|json| is_cut_off(&json))
     {
         return Err(BodyError::CommentHidesRest);
     }
@@ -139,10 +140,8 @@ fn entries(object: Object) -> Result<ConnectorConfig, BodyError> {
 }
 
 fn object(body: &[u8]) -> Result<Object, BodyError> {
-    let body = body
-        .strip_prefix(UTF8_BYTE_ORDER_MARK)
-        .unwrap_or(body)
-        .trim_ascii();
+    let text = text::decode(body).map_err(BodyError::Encoding)?;
+    let body = text.trim_ascii().as_bytes();
     if body.is_empty() {
         return Err(BodyError::Missing);
     }

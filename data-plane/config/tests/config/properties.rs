@@ -139,8 +139,11 @@ proptest! {
     #[test]
     fn parser_never_panics_on_arbitrary_bytes(bytes: Vec<u8>) {
         if let Err(error) = parse_bytes(&bytes) {
-            let is_of_an_escape = matches!(error, PropertiesError::Unicode { line } if line > 0);
-            prop_assert!(is_of_an_escape);
+            let has_cause = match error {
+                PropertiesError::Unicode { line } => line > 0,
+                PropertiesError::Encoding(_) => bytes.contains(&0) || matches!(bytes[0], 0xef | 0xfe | 0xff),
+            };
+            prop_assert!(has_cause);
         }
     }
 }
@@ -163,8 +166,6 @@ pub(crate) fn saved(text: &str) -> Vec<Vec<u8>> {
         marked.clone().into_bytes(),
         little(&marked),
         big(&marked),
-        little(text),
-        big(text),
     ]
 }
 
@@ -180,4 +181,19 @@ fn properties_are_read_in_any_editor_encoding() {
         "Latin-1"
     );
     assert_eq!(parse_bytes(b"").unwrap(), ConfigMap::new());
+}
+
+#[test]
+fn utf_16_without_a_bom_and_damaged_unicode_are_not_read_as_latin_1() {
+    for (bytes, cause) in [
+        (&b"a\0=\0\xfc\0"[..], "UTF-16 without a byte order mark"),
+        (b"\xff\xfea\0=\0x", "nor valid UTF-16"),
+        (b"\xef\xbb\xbfa=\xfc", "neither valid UTF-8"),
+    ] {
+        let message = parse_bytes(bytes).unwrap_err().to_string();
+        assert!(
+            message.contains(cause) && message.ends_with("save it as UTF-8"),
+            "{message}"
+        );
+    }
 }

@@ -1,7 +1,9 @@
 //! Reads schemas as Avro's Java parser does: JSON that may have comments.
 
+use std::path::Path;
+
 use serde_json::Value as Json;
-use towpath_connect::properties;
+use towpath_config_files::text;
 
 /// The size limit for `schema.filename`. It equals the limit for a connector configuration, and so for `schema.string`.
 const MAX_FILE_MB: u64 = 10;
@@ -14,10 +16,7 @@ pub(crate) fn read_file(path: &str) -> Result<String, String> {
             "\"{path}\" must be a regular file of at most {MAX_FILE_MB} MB"
         ));
     }
-    let bytes = std::fs::read(path).map_err(unreadable)?;
-    let text =
-        properties::decode(&bytes).ok_or_else(|| format!("file \"{path}\" must be UTF-8 or UTF-16 text"))?;
-    Ok(text.into_owned())
+    text::read(Path::new(path)).map_err(unreadable)
 }
 
 pub(crate) fn parse(text: &str) -> Result<Json, String> {

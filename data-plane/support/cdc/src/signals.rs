@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use towpath_config_files::text;
 use towpath_connect::{ConnectorError, Pattern, Result, Value};
 use towpath_connector_kit::{SettingError, Values};
 use tracing::warn;
@@ -76,7 +77,8 @@ impl SignalSettings {
     pub async fn take_from_file(&self) -> Vec<Signal> {
         let Some(path) = &self.file else { return Vec::new() };
         let take = async {
-            let text = tokio::fs::read_to_string(path).await?;
+            let bytes = tokio::fs::read(path).await?;
+            let text = text::decode(&bytes)?;
             let lines = || text.lines().filter(|line| !line.trim().is_empty());
             let signals: Vec<Signal> = lines()
                 .filter_map(|line| serde_json::from_str(line).ok())

@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 use towpath_key_stores::private_key;
 
 use crate::options::{Finding, Options};
-use crate::{LoginError, jwt, read_file};
+use crate::{LoginError, jwt, read_file, read_text};
 
 pub(crate) const KEY_FILE: &str = "sasl.oauthbearer.assertion.private.key.file";
 const ALGORITHM: &str = "sasl.oauthbearer.assertion.algorithm";
@@ -63,7 +63,7 @@ impl Assertion {
         let mut header = json!({});
         let mut claims: Json = self.claims.iter().cloned().collect();
         if let Some(path) = &self.template_file {
-            let template: Json = serde_json::from_slice(&read_file(path)?)
+            let template: Json = serde_json::from_str(&read_text(path)?)
                 .map_err(|_| LoginError::permanent(format!("`{TEMPLATE_FILE}` must name a JSON file")))?;
             for (target, part) in [(&mut header, "header"), (&mut claims, "payload")] {
                 for (name, value) in template[part].as_object().into_iter().flatten() {

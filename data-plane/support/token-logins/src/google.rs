@@ -16,7 +16,7 @@ use self::federation::Subject;
 use self::impersonation::Impersonation;
 use crate::endpoint::{JWT_BEARER_GRANT, http_url};
 use crate::options::{Finding, HANDLER, Options};
-use crate::{LoginError, Source, Token, jwt, read_file, requests};
+use crate::{LoginError, Source, Token, jwt, read_text, requests};
 
 const FILE_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 const PRINCIPAL_VARIABLE: &str = "GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL";
@@ -220,7 +220,7 @@ fn default_file(environment: &Context) -> Option<String> {
 }
 
 fn read_json(path: &str) -> Result<Json, LoginError> {
-    Ok(serde_json::from_slice(&read_file(path)?).unwrap_or_default())
+    Ok(serde_json::from_str(&read_text(path)?).unwrap_or_default())
 }
 
 /// The file that `gcloud auth application-default login` writes, if it exists.

@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use reqsign_core::{Context, OsEnv};
 use serde::{Deserialize, Serialize};
+use towpath_config_files::text;
 use towpath_connect::{Password, hosts};
 use towpath_key_stores::Login;
 
@@ -242,9 +243,17 @@ pub fn check_overridden_endpoints<'a>(
     Ok(())
 }
 
-/// Reads a file that holds a credential. A failure is transient, because the file may be in the middle of a rotation.
 fn read_file(path: &str) -> Result<Vec<u8>, LoginError> {
-    std::fs::read(path).map_err(|cause| LoginError::transient(format!("cannot read `{path}`: {cause}")))
+    std::fs::read(path).map_err(|cause| unreadable(path, &cause))
+}
+
+fn read_text(path: &str) -> Result<String, LoginError> {
+    text::read(path.as_ref()).map_err(|cause| unreadable(path, &cause))
+}
+
+/// The error is transient, because the file may be in the middle of a rotation.
+fn unreadable(path: &str, cause: &std::io::Error) -> LoginError {
+    LoginError::transient(format!("cannot read `{path}`: {cause}"))
 }
 
 #[cfg(test)]

@@ -1,5 +1,11 @@
 //! Parses Java properties files as `java.util.Properties` does.
 
+use std::borrow::Cow;
+
+use encoding_rs::Encoding;
+
+use crate::text::{self, DecodeError};
+
 /// The error for a malformed properties file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PropertiesError {
@@ -11,6 +17,25 @@ pub enum PropertiesError {
         /// The line number, starting at 1.
         line: usize,
     },
+    /// The file is not text.
+    #[error(transparent)]
+    Encoding(#[from] DecodeError),
+}
+
+/// Decodes a properties file. Java assumes Latin-1, but most files today are UTF-8, so Latin-1 applies only to a file
+/// that is not valid UTF-8 and has no byte order mark.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
+    match text::decode(bytes) {
+        Err(DecodeError::Malformed) if Encoding::for_bom(bytes).is_none() => {
+            Ok(encoding_rs::mem::decode_latin1(bytes))
+        }
+        decoded => decoded,
+    }
+}
+
+/// Applies [`decode`] and [`parse`].
+pub fn parse_bytes(bytes: &[u8]) -> Result<Vec<(String, String)>, PropertiesError> {
+    parse(&decode(bytes)?)
 }
 
 /// Returns the entries in file order, including those of repeated keys.

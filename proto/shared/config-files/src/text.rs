@@ -1,70 +1,67 @@
-//! Decodes text files as editors save them: UTF-8 or UTF-16, with or without a byte order mark (BOM).
+//! Turns the files that users write into text. A file is UTF-8, or UTF-16 with a byte order mark (BOM).
 
 use std::borrow::Cow;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
+/// Why bytes are not text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DecodeError {
+    #[error("it is neither valid UTF-8 nor valid UTF-16; save it as UTF-8")]
+    Malformed,
+    /// ASCII text in UTF-16 without a BOM is also valid UTF-8, with a NUL beside each character.
+    #[error("it has NUL bytes, as binary data or UTF-16 without a byte order mark does; save it as UTF-8")]
+    Nul,
+}
+
+impl From<DecodeError> for io::Error {
+    fn from(error: DecodeError) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
+}
+
 pub fn read(path: &Path) -> io::Result<String> {
-    to_text(&std::fs::read(path)?)
+    Ok(decode(&std::fs::read(path)?)?.into_owned())
 }
 
-pub fn read_stdin() -> io::Result<String> {
-    let mut bytes = Vec::new();
-    io::stdin().read_to_end(&mut bytes)?;
-    to_text(&bytes)
-}
-
-fn to_text(bytes: &[u8]) -> io::Result<String> {
-    let problem = "it is neither UTF-8 nor UTF-16; save it as UTF-8";
-    let text = decode(bytes).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, problem))?;
-    Ok(text.into_owned())
-}
-
-/// Decodes a configuration file saved as UTF-8 or UTF-16, and strips any byte order mark (BOM). Returns `None` if the
-/// bytes are in neither encoding.
-pub fn decode(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    let encoding = match bytes {
-        // Detect UTF-16 without a BOM: a configuration starts with an ASCII character and never contains NUL.
-        [0, 1..=255, ..] => encoding_rs::UTF_16BE,
-        [1..=255, 0, ..] => encoding_rs::UTF_16LE,
-        _ => encoding_rs::UTF_8,
-    };
-    // A BOM overrides the detected encoding.
-    let (text, _, is_damaged) = encoding.decode(bytes);
-    (!is_damaged).then_some(text)
+/// Decodes the bytes in the encoding that their BOM names, or else as UTF-8. The BOM is removed.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if text.contains('\0') {
+        return Err(DecodeError::Nul);
+    }
+    if is_malformed {
+        return Err(DecodeError::Malformed);
+    }
+    Ok(text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const TEXT: &str = "{\"name\": \"größe €\"}";
+
+    fn utf16(text: &str) -> [Vec<u8>; 2] {
+        [u16::to_le_bytes, u16::to_be_bytes].map(|unit| text.encode_utf16().flat_map(unit).collect())
+    }
+
     #[test]
-    fn utf8_and_utf16_are_decoded_with_or_without_a_bom() {
-        let text = "{\"name\": \"größe €\"}";
-        let marked = format!("\u{feff}{text}");
-        let little = |text: &str| {
-            text.encode_utf16()
-                .flat_map(u16::to_le_bytes)
-                .collect::<Vec<u8>>()
-        };
-        let big = |text: &str| {
-            text.encode_utf16()
-                .flat_map(u16::to_be_bytes)
-                .collect::<Vec<u8>>()
-        };
+    fn a_bom_selects_the_encoding_and_is_removed() {
+        let marked = format!("\u{feff}{TEXT}");
+        let [little, big] = utf16(&marked);
 
-        for bytes in [
-            text.into(),
-            marked.clone().into_bytes(),
-            little(&marked),
-            big(&marked),
-            little(text),
-            big(text),
-        ] {
-            assert_eq!(decode(&bytes).unwrap(), text);
+        for bytes in [TEXT.into(), marked.into_bytes(), little, big] {
+            assert_eq!(decode(&bytes).unwrap(), TEXT);
         }
+    }
 
-        let refused = to_text(b"name=gr\xfcn").unwrap_err();
-        assert!(refused.to_string().contains("save it as UTF-8"));
+    #[test]
+    fn other_encodings_are_refused_with_their_cause() {
+        for bytes in [utf16("a=1"), utf16(TEXT)].concat() {
+            assert_eq!(decode(&bytes), Err(DecodeError::Nul), "{bytes:?}");
+        }
+        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(DecodeError::Nul), "UTF-32");
+        assert_eq!(decode(b"name=gr\xfcn"), Err(DecodeError::Malformed));
     }
 }

@@ -94,7 +94,8 @@ fn read_config(path: PathBuf) -> Result<ConnectorConfig, TestError> {
 }
 
 fn read_properties(path: &Path) -> Result<Vec<(String, String)>, TestError> {
-    properties::parse(&read_text(path)?).map_err(|cause| TestError::Properties(path.to_owned(), cause))
+    let bytes = std::fs::read(path).map_err(|cause| TestError::Read(path.to_owned(), cause))?;
+    properties::parse_bytes(&bytes).map_err(|cause| TestError::Properties(path.to_owned(), cause))
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String, TestError> {

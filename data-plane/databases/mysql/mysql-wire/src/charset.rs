@@ -128,8 +128,8 @@ impl Charset {
     pub fn decode(self, bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
         let text = match self.scheme {
             Scheme::Utf8 | Scheme::Binary => str::from_utf8(bytes).ok().map(Cow::Borrowed),
-            Scheme::Utf16 => decode_utf16(bytes, u16::from_be_bytes).map(Cow::Owned),
-            Scheme::Utf16Le => decode_utf16(bytes, u16::from_le_bytes).map(Cow::Owned),
+            Scheme::Utf16 => String::from_utf16be(bytes).ok().map(Cow::Owned),
+            Scheme::Utf16Le => String::from_utf16le(bytes).ok().map(Cow::Owned),
             Scheme::Utf32 => decode_utf32(bytes).map(Cow::Owned),
             scheme if scheme != Scheme::SevenBit && bytes.is_ascii() => {
                 str::from_utf8(bytes).ok().map(Cow::Borrowed)
@@ -143,15 +143,6 @@ impl Charset {
             ))
         })
     }
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (units, []) = bytes.as_chunks() else {
-        return None;
-    };
-    char::decode_utf16(units.iter().copied().map(unit))
-        .map(Result::ok)
-        .collect()
 }
 
 fn decode_utf32(bytes: &[u8]) -> Option<String> {

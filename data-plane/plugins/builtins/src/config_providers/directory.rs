@@ -3,7 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::Component;
 
-use towpath_connect::{ConfigMap, ConnectorError, Result, properties};
+use towpath_config_files::text;
+use towpath_connect::{ConfigMap, ConnectorError, Result};
 
 use super::allowed_paths::AllowedPaths;
 use super::{ConfigProvider, file};
@@ -44,8 +45,7 @@ impl ConfigProvider for DirectoryConfigProvider {
                 ConnectorError::config(message).with_source(cause)
             };
             let bytes = file::read(&file).map_err(failed)?;
-            let text = properties::decode(&bytes)
-                .ok_or_else(|| failed(std::io::Error::other("it is not a text file; save it as UTF-8")))?;
+            let text = text::decode(&bytes).map_err(|cause| failed(cause.into()))?;
             found.insert((*key).to_owned(), text.into_owned());
         }
         Ok(found)

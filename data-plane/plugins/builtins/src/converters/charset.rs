@@ -75,23 +75,11 @@ impl Charset {
                 .into(),
             Self::Latin1 => bytes.iter().map(|&b| char::from(b)).collect::<String>().into(),
             Self::Utf16 => match bytes.as_ref() {
-                [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-                [0xfe, 0xff, rest @ ..] | rest => utf16(rest, u16::from_be_bytes),
+                [0xff, 0xfe, rest @ ..] => String::from_utf16le_lossy(rest).into(),
+                [0xfe, 0xff, rest @ ..] | rest => String::from_utf16be_lossy(rest).into(),
             },
-            Self::Utf16Be => utf16(bytes, u16::from_be_bytes),
-            Self::Utf16Le => utf16(bytes, u16::from_le_bytes),
+            Self::Utf16Be => String::from_utf16be_lossy(bytes).into(),
+            Self::Utf16Le => String::from_utf16le_lossy(bytes).into(),
         }
     }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> ByteString {
-    let (pairs, odd_byte) = bytes.as_chunks();
-    let units = pairs.iter().copied().map(unit);
-    let mut text: String = char::decode_utf16(units)
-        .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER))
-        .collect();
-    if !odd_byte.is_empty() {
-        text.push(char::REPLACEMENT_CHARACTER);
-    }
-    text.into()
 }

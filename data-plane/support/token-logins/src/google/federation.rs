@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use super::{SCOPE, field, url_field};
 use crate::aws::{self, Identity, Timestamp};
 use crate::endpoint::http_url;
-use crate::{LoginError, read_file, requests, sigv4};
+use crate::{LoginError, read_text, requests, sigv4};
 
 /// Where the subject token comes from.
 pub(super) enum Subject {
@@ -81,7 +81,7 @@ impl Subject {
         let source = &file["credential_source"];
         let content = match self {
             Self::Aws => return Box::pin(caller_identity(file, environment)).await,
-            Self::File(path) => read_file(path)?,
+            Self::File(path) => read_text(path)?.into_bytes(),
             Self::Url(url) => {
                 let mut request = requests::cloud_client(url)?.get(url.clone());
                 for (name, value) in source["headers"].as_object().into_iter().flatten() {
