@@ -199,9 +199,13 @@ pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(
         }
     }
 
-    // Towpath's status can list no tasks while the last ones are still committing, but it answers a readiness request
-    // only after they have finished.
-    session.cluster.readiness(name).await.map(drop)
+    // Towpath's status can list no tasks while the last ones are still committing, but it answers readiness and offsets
+    // requests only after they have finished. Try readiness first, because reading offsets may need Kafka. Kafka Connect
+    // lacks that route, and a proxy may forbid it.
+    if session.cluster.readiness(name).await?.is_some() {
+        return Ok(());
+    }
+    session.cluster.offsets(name).await.map(drop)
 }
 
 pub(super) async fn restart(session: &Session<'_>, args: &RestartArgs) -> Result<(), CommandError> {

@@ -14,6 +14,7 @@ use towpath_wire::v1::connectors_server::{Connectors, ConnectorsServer};
 use towpath_wire::v1::events_server::EventsServer;
 use towpath_wire::v1::members_server::MembersServer;
 use towpath_wire::v1::monitoring_server::MonitoringServer;
+use towpath_wire::v1::pipelines_server::PipelinesServer;
 use towpath_wire::v1::plugins_server::{Plugins, PluginsServer};
 use towpath_wire::v1::verdicts_server::VerdictsServer;
 use towpath_wire::v1::workers_server::WorkersServer;
@@ -48,6 +49,7 @@ struct State {
     refusals: usize,
     /// The response to `backfill`. If set, every plugin looks like a native CDC connector.
     backfill: Option<Result<v1::TargetState, Status>>,
+    pipelines: v1::ListPipelinesResponse,
 }
 
 impl GrpcServer {
@@ -72,6 +74,7 @@ impl GrpcServer {
                     .add_service(EventsServer::new(serving.clone()))
                     .add_service(MembersServer::new(FakeMembers::default()))
                     .add_service(MonitoringServer::new(FakeMonitoring::new(serving.clone())))
+                    .add_service(PipelinesServer::new(serving.clone()))
                     .add_service(VerdictsServer::new(NoVerdicts))
                     .add_service(WorkersServer::new(FakeWorkers::new(serving)))
                     .serve_with_incoming_shutdown(
@@ -108,6 +111,10 @@ impl GrpcServer {
         self.fake.state.lock().unwrap().backfill = Some(answer);
     }
 
+    pub(crate) fn answer_pipelines(&self, listed: v1::ListPipelinesResponse) {
+        self.fake.state.lock().unwrap().pipelines = listed;
+    }
+
     pub(crate) fn refuse(&self, changes: usize) {
         self.fake.state.lock().unwrap().refusals = changes;
     }
@@ -121,6 +128,10 @@ impl Drop for GrpcServer {
 }
 
 impl Fake {
+    pub(crate) fn pipelines(&self) -> v1::ListPipelinesResponse {
+        self.state.lock().unwrap().pipelines.clone()
+    }
+
     pub(crate) fn note<T>(&self, what: &str, request: &Request<T>) {
         let mut state = self.state.lock().unwrap();
         let authorization = request.metadata().get("authorization");

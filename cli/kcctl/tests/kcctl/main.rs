@@ -31,6 +31,7 @@ mod monitoring;
 mod monitoring_service;
 mod offsets;
 mod pipeline_names;
+mod pipeline_service;
 mod recording;
 mod replicate;
 mod rest_server;

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use towpath_types::Protocol;
 use towpath_wire::v1;
 
+use crate::grpc_server::GrpcServer;
 use crate::kcctl::{Kcctl, Output};
 use crate::rest_server::RestServer;
 
@@ -190,6 +191,7 @@ fn replicate_sends_its_options_and_waits_for_a_restarting_worker() {
         "keep_dropped": true, "casts": ["t.a=text"], "tasks": 1, "source_config": {"k": "x=2"},
         "sink_config": {"empty": "", "copy.lockstep": "true"},
         "allow_existing": false, "return_findings": true,
+        "conditions": [], "target_schemas": [], "embeds": [], "exclude_columns": [], "masks": [], "update_rules": null,
     });
     assert_eq!(cluster.bodies(CREATE)[1], expected);
     cluster
@@ -331,6 +333,40 @@ fn new_options_are_sent_only_to_a_server_of_this_release() {
         let cluster = Cluster::with("GET /pipelines", 200, &current);
         cluster.answer(CREATE, 200, &plan(["CREATE"; 2]));
         assert_reports(&cluster.replicate(&options), 0, &[]);
+    }
+}
+
+#[test]
+fn option_is_never_sent_to_a_grpc_server_that_would_ignore_it() {
+    let current = Protocol::CURRENT.get();
+    for (protocol, supports_column_rules, option, is_sent) in [
+        (0, false, "--mask=t.a", false),
+        (0, true, "--mask=t.a", true),
+        (0, true, "--adopt", false),
+        (current, false, "--adopt", true),
+    ] {
+        let server = GrpcServer::start();
+        server.answer_pipelines(v1::ListPipelinesResponse {
+            supports_column_rules,
+            protocol,
+            ..Default::default()
+        });
+
+        let command = [
+            "replicate",
+            "shop",
+            "--from",
+            FROM,
+            "--to",
+            TO,
+            "--ordered",
+            option,
+        ];
+        let output = Kcctl::at(&server.url()).run(&command);
+
+        let has_arrived = server.asked().iter().any(|asked| asked == "create pipeline");
+        assert_eq!(has_arrived, is_sent, "{output:?}");
+        assert_eq!(output.stderr.contains("hint: upgrade"), !is_sent, "{output:?}");
     }
 }
 
