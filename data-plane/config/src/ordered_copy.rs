@@ -3,9 +3,9 @@
 use towpath_connect::copy::{ORDERED, SOURCE};
 use towpath_connect::{Claim, ConfigMap, PluginKind};
 use towpath_plugin_catalog::{InstalledPlugin, JAVA_HOST, NO_JAVA};
-use towpath_types::RECORD_RATE_LIMIT;
+use towpath_types::{RECORD_RATE_LIMIT, SettingError};
 
-use crate::tenant::Violation;
+use crate::tenant::violation;
 use crate::validation::framework::{
     DLQ_TOPIC, EXACTLY_ONCE, PREDICATES, TOPIC_CREATION_PREFIX, TOPICS, TOPICS_REGEX, TRANSACTION_BOUNDARY,
     TRANSFORMS,
@@ -157,18 +157,13 @@ pub fn has_implied_topic_creation(raw: &ConfigMap) -> bool {
 }
 
 /// If `resolved` asks for an ordered copy, finds the settings that prevent `plugin` from being its source or sink.
-pub fn violations(raw: &ConfigMap, resolved: &ConfigMap, plugin: &InstalledPlugin) -> Vec<Violation> {
+pub fn violations(raw: &ConfigMap, resolved: &ConfigMap, plugin: &InstalledPlugin) -> Vec<SettingError> {
     let mut found = Vec::new();
     if !resolved.is_ordered_copy() {
         return found;
     }
 
-    let mut add = |key: &str, reason: String| {
-        found.push(Violation {
-            key: key.to_owned(),
-            reason,
-        });
-    };
+    let mut add = |key: &str, reason: String| found.push(violation(key, &reason));
 
     if plugin.is_hosted() || plugin.config_def().key(ORDERED).is_none() {
         let place = if plugin.is_hosted() {

@@ -7,7 +7,7 @@ mod settings;
 use towpath_connect::hosts::{AllowedHosts, ForbiddenHost};
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_kafka_api::Subscription;
-use towpath_types::matches_pattern;
+use towpath_types::{SettingError, matches_pattern};
 
 use crate::secrets::references;
 use crate::worker_config::config_providers;
@@ -41,29 +41,17 @@ pub enum TopicAccess {
     Write,
 }
 
-/// A setting that the connector may not use, usually because of its tenant.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{key}` is not allowed: {reason}")]
-pub struct Violation {
-    pub key: String,
-    /// A message that names the rule and the fix.
-    pub reason: String,
-}
-
-impl Violation {
-    fn new(key: &str, reason: String) -> Self {
-        Self {
-            key: key.to_owned(),
-            reason,
-        }
-    }
+/// The error for a setting that the connector may not use, usually because of its tenant. `reason` names the rule and
+/// the fix.
+pub(crate) fn violation(key: &str, reason: &str) -> SettingError {
+    SettingError::new(key, format!("is not allowed: {reason}"))
 }
 
 /// Combines violations into one error.
 ///
 /// # Errors
 /// `Config` unless `violations` is empty.
-pub fn reject(violations: &[Violation]) -> Result<()> {
+pub fn reject(violations: &[SettingError]) -> Result<()> {
     if violations.is_empty() {
         return Ok(());
     }
@@ -104,7 +92,7 @@ impl Tenant {
 
     /// Finds the config provider references in `raw` that the tenant may not resolve. `worker` is the worker
     /// configuration. A reference to a provider that `worker` does not declare is literal text.
-    pub fn reference_violations(&self, raw: &ConfigMap, worker: &ConfigMap) -> Vec<Violation> {
+    pub fn reference_violations(&self, raw: &ConfigMap, worker: &ConfigMap) -> Vec<SettingError> {
         let providers = config_providers(worker);
         let is_declared = |name: &str| {
             let alias = name.split(':').next();
@@ -124,7 +112,7 @@ impl Tenant {
                 if is_declared(name) && !matches_path(&self.allow.secrets, name) && !seen.contains(&name) {
                     seen.push(name);
                     let reason = self.denial(&format!("read the secret `{name}`"), "secrets");
-                    violations.push(Violation::new(key, reason));
+                    violations.push(violation(key, &reason));
                 }
             }
         }
@@ -147,7 +135,8 @@ impl Tenant {
     }
 
     fn hosts(&self) -> Result<AllowedHosts> {
-        self.allow.hosts.join(",").parse()
+        let key = format!("tenants.{}.allow.hosts", self.name);
+        AllowedHosts::parse(&key, &self.allow.hosts.join(","))
     }
 
     fn topic_denial(&self, topic: &str, access: TopicAccess) -> Option<String> {

@@ -28,7 +28,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use towpath_connect::config_def::{Claim, ConfigWarning, KeyResult};
 use towpath_connect::copy::check::SourcePreparation;
-use towpath_connect::{ConfigKey, ConfigMap, ConverterRole, LookupError, PluginKind};
+use towpath_connect::{ConfigKey, ConfigMap, ConverterRole, LookupError, PluginKind, hosts};
 use towpath_plugin_catalog::versions::{self, VersionError};
 use towpath_plugin_catalog::{
     CONNECTOR_CLASS, CONNECTOR_VERSION, ConnectorInstance, InstalledPlugin, InstalledPlugins, JAVA_HOST,
@@ -142,6 +142,8 @@ pub struct Validation {
     pub preparation: Option<Box<SourcePreparation>>,
     /// The result of the plugin's claim probe, if the connector's checks have made the probe unnecessary.
     pub probed_claims: Option<Vec<Claim>>,
+    /// Whether the worker's or the tenant's allowlist has refused a host of the configuration.
+    has_forbidden_host: bool,
 }
 
 /// An error that prevents validation from producing a result. `Display` gives the user-facing message.
@@ -269,6 +271,7 @@ impl Context<'_> {
             causes: Vec::new(),
             preparation: None,
             probed_claims: None,
+            has_forbidden_host: false,
         }
     }
 
@@ -276,6 +279,15 @@ impl Context<'_> {
         if let Some(rejected) = tenant::rejection(self) {
             return Ok(rejected);
         }
+
+        let (validation, has_forbidden_host) = hosts::watch(Box::pin(self.check_keys())).await;
+        Ok(Validation {
+            has_forbidden_host,
+            ..validation?
+        })
+    }
+
+    async fn check_keys(&self) -> Result<Validation, ValidationError> {
         let kind = self.plugin.kind();
         let instance = ConnectorInstance::new(self.plugin).map_err(|_| {
             ValidationError::UnknownClass(LookupError::WrongKind {

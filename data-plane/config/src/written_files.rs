@@ -7,20 +7,17 @@ use std::path::PathBuf;
 
 use towpath_connect::{ConfigMap, PluginKind};
 use towpath_plugin_catalog::folders::{Location, PluginFolders};
-use towpath_types::{database_url, target};
+use towpath_types::{SettingError, database_url, target};
 
-use crate::tenant::Violation;
 use crate::tenant::files::strip_scheme;
+use crate::tenant::violation;
 use crate::validation::{Warning, WarningKind};
 
 /// Finds the settings with which a connector would write code. Such a connector must not run.
-pub fn violations(config: &ConfigMap, kind: PluginKind) -> Vec<Violation> {
+pub fn violations(config: &ConfigMap, kind: PluginKind) -> Vec<SettingError> {
     let code = in_plugin_folders(config, kind).filter(|(_, location)| location.is_code);
-    code.map(|(key, location)| Violation {
-        key: key.to_owned(),
-        reason: reason(&location),
-    })
-    .collect()
+    code.map(|(key, location)| violation(key, &reason(&location)))
+        .collect()
 }
 
 /// Finds the settings with which a connector would write a file other than code into a plugin folder. Such files do no

@@ -4,6 +4,8 @@
 use std::error::Error as StdError;
 use std::fmt;
 
+use towpath_types::SettingError;
+
 pub use towpath_types::Chain;
 
 /// The result type of all plugin operations.
@@ -120,6 +122,12 @@ impl ConnectorError {
     /// The message without the cause.
     pub fn message(&self) -> &str {
         &self.message
+    }
+}
+
+impl From<SettingError> for ConnectorError {
+    fn from(error: SettingError) -> Self {
+        Self::config(error.to_string())
     }
 }
 

@@ -1,7 +1,10 @@
 //! The allowlist of hosts that plugins may connect to. An operator sets it in the worker configuration, and a plugin
 //! calls [`check`] for each address in its own configuration.
 
+use std::cell::Cell;
+use std::future::poll_fn;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::str::FromStr;
 use std::sync::OnceLock;
 
@@ -22,6 +25,11 @@ static ALLOWED: OnceLock<AllowedHosts> = OnceLock::new();
 pub type TenantCheck = fn(&str, u16) -> Result<(), ForbiddenHost>;
 
 static TENANT_CHECK: OnceLock<TenantCheck> = OnceLock::new();
+
+thread_local! {
+    /// How many addresses [`check`] has refused on this thread. See [`watch`].
+    static REFUSALS: Cell<u64> = const { Cell::new(0) };
+}
 
 /// A comma-separated list of entries such as `host`, `*.domain` or `10.0.0.0/8`, each with an optional `:port`. IPv6
 /// addresses are written in brackets.
@@ -70,8 +78,33 @@ impl ForbiddenHost {
 /// If the worker or the connector's tenant has an allowlist, and the address is not on it. The tenant is known only
 /// during a call from the runtime, so check addresses when reading the configuration, not in a spawned task or thread.
 pub fn check(host: Option<&str>, port: Option<u16>) -> Result<(), ForbiddenHost> {
-    let host = host.unwrap_or_default();
-    let port = port.unwrap_or_default();
+    let outcome = look_up(host.unwrap_or_default(), port.unwrap_or_default());
+    outcome.inspect_err(|_| REFUSALS.set(REFUSALS.get() + 1))
+}
+
+/// Whether [`check`] would accept an address. This is for an optional connection, which is skipped without an error.
+#[doc(hidden)]
+pub fn is_allowed(host: &str, port: u16) -> bool {
+    look_up(host, port).is_ok()
+}
+
+/// Runs `future`, and also returns whether [`check`] refused an address for it. A plugin reports its validation errors
+/// as text, so the refusal is noted where it happens, whatever the plugin then makes of it.
+#[doc(hidden)]
+pub async fn watch<F: Future>(future: F) -> (F::Output, bool) {
+    let mut future = pin!(future);
+    let mut has_refused = false;
+    let output = poll_fn(|context| {
+        let before = REFUSALS.get();
+        let poll = future.as_mut().poll(context);
+        has_refused |= REFUSALS.get() != before;
+        poll
+    })
+    .await;
+    (output, has_refused)
+}
+
+fn look_up(host: &str, port: u16) -> Result<(), ForbiddenHost> {
     if ALLOWED.get().is_none_or(|allowed| allowed.contains(host, port)) {
         return TENANT_CHECK.get().map_or(Ok(()), |check| check(host, port));
     }
@@ -108,6 +141,21 @@ pub fn enforce_for_tenants(tenant_check: TenantCheck) {
 }
 
 impl AllowedHosts {
+    /// Parses the list that the setting `key` holds.
+    #[doc(hidden)]
+    pub fn parse(key: &str, list: &str) -> Result<Self, ConnectorError> {
+        let entries = list.split(',').map(str::trim).filter(|text| !text.is_empty());
+        let parsed = entries.map(|text| {
+            entry(text).ok_or_else(|| {
+                ConnectorError::config(format!(
+                    "Invalid value {text} for configuration {key}: write `db.example.com`, `*.example.com`, \
+                     `10.0.0.0/8` or `[fd00::/8]`, with or without `:PORT`"
+                ))
+            })
+        });
+        parsed.collect::<Result<_, _>>().map(Self)
+    }
+
     /// Installs this list as the process-wide allowlist. Only the first call has an effect.
     pub fn enforce(self) {
         ALLOWED.get_or_init(|| self);
@@ -133,16 +181,7 @@ impl FromStr for AllowedHosts {
     type Err = ConnectorError;
 
     fn from_str(list: &str) -> Result<Self, ConnectorError> {
-        let entries = list.split(',').map(str::trim).filter(|text| !text.is_empty());
-        let parsed = entries.map(|text| {
-            entry(text).ok_or_else(|| {
-                ConnectorError::config(format!(
-                    "Invalid value {text} for configuration {ALLOWED_HOSTS}: write `db.example.com`, `*.example.com`, \
-                     `10.0.0.0/8` or `[fd00::/8]`, with or without `:PORT`"
-                ))
-            })
-        });
-        parsed.collect::<Result<_, _>>().map(Self)
+        Self::parse(ALLOWED_HOSTS, list)
     }
 }
 
@@ -182,7 +221,7 @@ fn is_name(host: &str) -> bool {
 mod tests {
     use proptest::prelude::*;
 
-    use super::AllowedHosts;
+    use super::*;
 
     #[test]
     fn allowlist_matches_host_names_wildcards_cidrs_and_ports() {
@@ -231,5 +270,19 @@ mod tests {
         fn allowlist_never_matches_an_unlisted_host(list in r"[a*.:,/01\[\] é]{0,12}") {
             prop_assert!(!list.parse::<AllowedHosts>().is_ok_and(|list| list.contains("x.org", 1)));
         }
+    }
+
+    #[test]
+    fn watch_notices_only_the_refusals_of_its_own_future() {
+        "listed.invalid".parse::<AllowedHosts>().unwrap().enforce();
+        let has_refused = |action: fn() -> bool| {
+            let watched = pin!(watch(async { action() }));
+            let poll = watched.poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+            matches!(poll, std::task::Poll::Ready((_, true)))
+        };
+
+        assert!(has_refused(|| check(Some("unlisted.invalid"), None).is_ok()));
+        assert!(!has_refused(|| check(Some("listed.invalid"), None).is_ok()));
+        assert!(!has_refused(|| is_allowed("unlisted.invalid", 0)));
     }
 }

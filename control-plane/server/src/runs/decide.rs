@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use towpath_rest::iso;
-use towpath_schedule::{RunSettings, Schedule, SettingError, TIMEOUT};
+use towpath_schedule::{RunSettings, Schedule, TIMEOUT};
 use towpath_state::{
     ClusterState, Command, Connector, Origin, Run, RunChange, RunOutcome, RunResult, RunStep, ScheduleCursor,
 };
-use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, TargetState, UnitState};
+use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, SettingError, TargetState, UnitState};
 
 use super::target::TargetChange;
 

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use towpath_schedule::{SettingError, VERIFY_SCHEDULE, VerifySettings};
+use towpath_schedule::{VERIFY_SCHEDULE, VerifySettings};
 use towpath_state::{
     ClusterState, ScheduleCursor, VerificationChange, VerificationRequest, VerificationStep,
 };
-use towpath_types::{ConnectorConfig, ConnectorName};
+use towpath_types::{ConnectorConfig, ConnectorName, SettingError};
 
 use crate::runs::handled_until;
 

@@ -7,8 +7,9 @@ use towpath_plugin_catalog::{
     CONNECTOR_CLASS, CONNECTOR_VERSION, InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS, debezium,
     find_hosted,
 };
+use towpath_types::SettingError;
 
-use super::{Tenant, Violation, matches_any};
+use super::{Tenant, matches_any, violation};
 use crate::validation::{CONVERTERS, DELEGATE};
 
 /// Native connectors that can reach the worker's files or standard streams in ways that `files` does not cover.
@@ -26,10 +27,10 @@ impl Tenant {
         resolved: &ConfigMap,
         connector: &InstalledPlugin,
         plugins: &InstalledPlugins,
-    ) -> Vec<Violation> {
+    ) -> Vec<SettingError> {
         let mut violations = Vec::new();
         let mut add = |key: &str, reason: Option<String>| {
-            violations.extend(reason.map(|reason| Violation::new(key, reason)));
+            violations.extend(reason.map(|reason| violation(key, &reason)));
         };
 
         add(CONNECTOR_CLASS, self.connector_denial(connector, plugins));

@@ -1,10 +1,10 @@
 //! Checks the topics, consumer groups, client overrides, brokers and files that a tenant's connector names.
 
-use towpath_connect::hosts::ALLOWED_HOSTS;
 use towpath_connect::{ConfigMap, Pattern, PluginKind};
+use towpath_types::{ErrorCode, SettingError};
 
 use super::files::named_files;
-use super::{Tenant, TopicAccess, Violation, matches_any, matches_path};
+use super::{Tenant, TopicAccess, matches_any, matches_path, violation};
 
 /// The keys that name a topic to which the runtime or a plugin writes.
 const WRITTEN_TOPICS: [&str; 7] = [
@@ -41,13 +41,14 @@ impl Tenant {
         config: &ConfigMap,
         kind: PluginKind,
         worker: &ConfigMap,
-    ) -> Vec<Violation> {
+    ) -> Vec<SettingError> {
         let mut violations = Vec::new();
         if let Err(error) = self.hosts() {
-            let list = format!("tenants.{}.allow.hosts", self.name);
-            let problem = error.message().replace(ALLOWED_HOSTS, &list);
-            let reason = format!("your operator must fix the access file first. {problem}");
-            violations.push(Violation::new("name", reason));
+            let reason = format!(
+                "your operator must fix the access file first. {}",
+                error.message()
+            );
+            violations.push(violation("name", &reason).with_code(ErrorCode::ForbiddenHost));
         }
 
         let signals = config.get(SIGNAL_CHANNELS).unwrap_or_default();
@@ -57,12 +58,13 @@ impl Tenant {
             let value = value.unwrap_or_default().trim();
             let mut reasons = self.topic_denials(key, value, kind, config);
             reasons.extend(self.client_denial(key, value, config));
-            reasons.extend(self.broker_denials(key, value, worker));
+            violations.extend(reasons.iter().map(|reason| violation(key, reason)));
+            violations.extend(self.broker_violations(key, value, worker));
+
             let files = named_files(key, value).into_iter();
             let denied = files.filter(|path| !matches_path(&self.allow.files, path));
-            reasons
-                .extend(denied.map(|path| self.denial(&format!("use the worker's file `{path}`"), "files")));
-            violations.extend(reasons.into_iter().map(|reason| Violation::new(key, reason)));
+            let denials = denied.map(|path| self.denial(&format!("use the worker's file `{path}`"), "files"));
+            violations.extend(denials.map(|reason| violation(key, &reason)));
         }
         violations
     }
@@ -129,7 +131,7 @@ impl Tenant {
         (is_enabled && !is_default && !is_trusted).then_some(setting)
     }
 
-    fn broker_denials(&self, key: &str, value: &str, worker: &ConfigMap) -> Vec<String> {
+    fn broker_violations(&self, key: &str, value: &str, worker: &ConfigMap) -> Vec<SettingError> {
         if !key.ends_with("bootstrap.servers") {
             return Vec::new();
         }
@@ -142,6 +144,7 @@ impl Tenant {
         let denied = items(value).filter(|broker| !is_allowed(broker));
         denied
             .map(|broker| self.denial(&format!("connect to the broker `{broker}`"), "hosts"))
+            .map(|reason| violation(key, &reason).with_code(ErrorCode::ForbiddenHost))
             .collect()
     }
 }

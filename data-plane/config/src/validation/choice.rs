@@ -1,6 +1,5 @@
 //! Chooses between a native connector and a Java plugin with the same class name. The control plane stores the choice.
 
-use towpath_connect::hosts::ALLOWED_HOSTS;
 use towpath_connect::{ConfigMap, PluginKind};
 use towpath_plugin_catalog::debezium::{
     DEBEZIUM_VERSION, DEFAULT_RELEASE, JDBC_SINK_RELEASE, is_debezium, release_of,
@@ -70,7 +69,7 @@ async fn choose(context: Context<'_>) -> Result<Validation, ValidationError> {
             native if native.infos.error_count == 0 || !native_only_keys(&context).is_empty() => Ok(native),
             // Keep the native errors if a host is not on the allowlist. Falling back to Java would connect to that host
             // anyway.
-            native if native.infos.errors().any(names_host_list) => Ok(native),
+            native if native.has_forbidden_host => Ok(native),
             // Do not fall back to Java if prerequisites are missing. The JAR would accept the configuration, fail at
             // startup, and remain the stored implementation.
             mut native if is_debezium(context.plugin) && lacks_prerequisites(&native.infos) => {
@@ -98,11 +97,6 @@ fn native_only_keys(context: &Context<'_>) -> Vec<String> {
         .filter(|key| evaluate(key, context.config).value != evaluate(key, &defaults).value)
         .map(|key| key.name.clone())
         .collect()
-}
-
-/// Whether an error asks to add a host to the worker's or a tenant's allowlist.
-fn names_host_list(error: &str) -> bool {
-    error.contains(ALLOWED_HOSTS) || error.contains(".allow.hosts")
 }
 
 /// Whether a native Debezium connector has an error on one of the keys that report missing privileges, publications or

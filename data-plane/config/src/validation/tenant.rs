@@ -2,6 +2,7 @@
 //! before any plugin can connect or open a file for the configuration.
 
 use towpath_connect::ConfigMap;
+use towpath_types::ErrorCode;
 
 use super::report::Report;
 use super::{Context, Validation, framework};
@@ -24,8 +25,13 @@ pub(super) fn rejection(context: &Context<'_>) -> Option<Validation> {
     }
     let mut report = Report::default();
     context.framework(&mut report, framework::common(), None);
-    for violation in violations {
+    for violation in &violations {
         report.add_error(&violation.key, violation.to_string());
     }
-    Some(context.outcome(report.finish(context.name, [])))
+
+    let mut codes = violations.iter().filter_map(|violation| violation.code);
+    Some(Validation {
+        has_forbidden_host: codes.any(|code| code == ErrorCode::ForbiddenHost),
+        ..context.outcome(report.finish(context.name, []))
+    })
 }

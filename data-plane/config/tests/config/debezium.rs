@@ -1,11 +1,14 @@
 //! Tests the choice between a native Debezium connector and Debezium's JAR. The file connectors stand in for both.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use towpath_config::secrets::SecretScope;
+use towpath_config::tenant::{Allowlists, Tenant};
 use towpath_config::validation::{Mode, Options, Request, Validation, validate_with};
-use towpath_connect::config_def::Validator;
-use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
+use towpath_connect::config_def::{ConfigValue, Validator};
+use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey, hosts};
 use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins};
 use towpath_types::Implementation::{self, Java, Native};
 
@@ -21,6 +24,27 @@ struct Worker {
     is_standalone: bool,
     is_sink: bool,
     kept: Option<Implementation>,
+    has_tenant: bool,
+}
+
+/// Reports a forbidden host in words of its own, as a plugin may.
+fn check_host(_key: &str, value: &ConfigValue) -> Result<(), String> {
+    let ConfigValue::String(host) = value else {
+        return Ok(());
+    };
+    hosts::check(Some(host), Some(5432)).map_err(|_| "choose another server".to_owned())
+}
+
+fn tenant() -> Arc<Tenant> {
+    Arc::new(Tenant {
+        name: "shop".to_owned(),
+        allow: Allowlists {
+            classes: vec!["*".to_owned()],
+            java_classes: vec![CLASS.to_owned()],
+            hosts: vec!["listed.invalid".to_owned()],
+            ..Allowlists::default()
+        },
+    })
 }
 
 fn with_jar(version: &'static str) -> Worker {
@@ -40,11 +64,13 @@ impl Worker {
         let file = plugins().find_connector(class).unwrap().clone();
         let native = || {
             let release = ConfigKey::string("debezium.version").default_null();
+            let host = ConfigKey::string("database.hostname").default_null();
             let plugin = ConfigKey::string("plugin.name").default("pgoutput");
             ConfigDef::new()
                 .unsupported(UnsupportedKey::ignored("max.queue.size", "there is no queue"))
                 .unsupported(UnsupportedKey::blocking("post.processors", "it needs Java"))
                 .define(release)
+                .define(host.valid(Validator::Custom(check_host)))
                 .define(ConfigKey::string("offsets.table").default(""))
                 .define(ConfigKey::string("change.events.evolve").default("false"))
                 .define(
@@ -89,11 +115,15 @@ impl Worker {
             resolved: &config,
             timeout: Duration::from_secs(60),
         };
+        let tenant = self.has_tenant.then(tenant);
         let options = Options {
             kept: self.kept,
+            tenant: tenant.as_deref(),
             ..Options::default()
         };
-        validate_with(options, request, &self.plugins(), &worker)
+        let scope = SecretScope::request().with_tenant(tenant.as_ref());
+        scope
+            .around(validate_with(options, request, &self.plugins(), &worker))
             .await
             .unwrap()
     }
@@ -289,4 +319,28 @@ fn debezium_version_is_validated_for_any_connector() {
             .len(),
         1
     );
+}
+
+#[tokio::test]
+async fn connector_with_a_forbidden_host_does_not_fall_back_to_the_jar() {
+    let worker = Worker {
+        has_tenant: true,
+        ..with_jar(NEW)
+    };
+    for (key, allowed, forbidden) in [
+        ("database.hostname", "listed.invalid", "unlisted.invalid"),
+        (
+            "other.bootstrap.servers",
+            "listed.invalid:9092",
+            "unlisted.invalid:9092",
+        ),
+    ] {
+        // The native connector rejects this plugin, so an allowed host leads to the JAR.
+        let config = |host| json!({"plugin.name": "decoderbufs", key: host});
+        assert_eq!(worker.choice(config(allowed)).await, Java, "{key}");
+
+        let refused = worker.validate(config(forbidden)).await;
+        assert_eq!(refused.implementation, Some(Native), "{key}");
+        assert_ne!(refused.infos.error_count, 0, "{key}");
+    }
 }

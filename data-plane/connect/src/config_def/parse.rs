@@ -18,6 +18,16 @@ pub struct KeyResult {
     pub errors: Vec<String>,
 }
 
+impl towpath_types::KeyErrors for KeyResult {
+    fn key(&self) -> &str {
+        &self.name
+    }
+
+    fn add_error(&mut self, message: String) {
+        self.errors.push(message);
+    }
+}
+
 /// Parses `text` as a value of the given type.
 ///
 /// # Errors

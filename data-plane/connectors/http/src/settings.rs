@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use towpath_connect::{ConfigMap, Result};
+use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_connector_kit::{IgnoredTombstones, SettingError};
 
 use crate::body::Framing;
@@ -26,7 +26,8 @@ pub(crate) type Values<'a> = towpath_connector_kit::Values<'a, Flavour>;
 
 impl Settings {
     pub(crate) fn parse(flavour: Flavour, config: &ConfigMap) -> Result<Self> {
-        Self::read(&Values::parse(flavour, config)?).map_err(SettingError::join)
+        Self::read(&Values::parse(flavour, config)?)
+            .map_err(|errors| ConnectorError::config(SettingError::join(&errors)))
     }
 
     pub(crate) fn read(values: &Values<'_>) -> Result<Self, Vec<SettingError>> {

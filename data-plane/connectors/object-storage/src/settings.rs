@@ -1,6 +1,6 @@
 //! Parses a configuration into the components of a task. Each component reads its own keys; no connections are made.
 
-use towpath_connect::Result;
+use towpath_connect::{ConnectorError, Result};
 use towpath_connector_kit::SettingError;
 
 use crate::bucket::Bucket;
@@ -20,7 +20,7 @@ pub(crate) type Values<'a> = towpath_connector_kit::Values<'a, Flavour>;
 
 impl Settings {
     pub(crate) fn parse(values: &Values<'_>) -> Result<Self> {
-        Self::read(values).map_err(SettingError::join)
+        Self::read(values).map_err(|errors| ConnectorError::config(SettingError::join(&errors)))
     }
 
     pub(crate) fn read(values: &Values<'_>) -> Result<Self, Vec<SettingError>> {
@@ -48,7 +48,7 @@ impl Settings {
                         .into_iter()
                         .flatten(),
                 );
-                problems.dedup_by(|a, b| a.message == b.message);
+                problems.dedup_by(|a, b| a.to_string() == b.to_string());
                 Err(problems)
             }
         }

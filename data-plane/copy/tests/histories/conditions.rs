@@ -50,7 +50,7 @@ const OWN_SYNTAX: Dialect = Dialect {
 
 fn parse(text: &str) -> Result<Conditions, String> {
     let config = ConfigMap::from_iter([(ORDERED, "true"), (WHERE, text)]);
-    Conditions::from_config(&config).map_err(|error| error.message)
+    Conditions::from_config(&config).map_err(|error| error.to_string())
 }
 
 /// Binds the rule of `s.t`, whose text column has the given name.

@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(found, [Some(0), Some(1), None, None, None]);
         let error = Patterns::parse("table.include.list", "a,b(").unwrap_err();
         assert!(
-            error.message.contains("`table.include.list`") && error.message.contains("`b(`"),
+            error.to_string().contains("`table.include.list`") && error.to_string().contains("`b(`"),
             "{error}"
         );
     }

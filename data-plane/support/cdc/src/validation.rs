@@ -89,10 +89,7 @@ impl Recommended {
 
 impl Findings {
     pub fn error(&mut self, key: &str, message: String) {
-        self.errors.push(SettingError {
-            key: key.to_owned(),
-            message,
-        });
+        self.errors.push(SettingError::sentence(key, message));
     }
 
     /// Gives one of the [`causes`] to the error or warning with this key and message.
@@ -227,7 +224,10 @@ impl Findings {
     pub fn log(mut self) -> ServerFindings {
         self.running
             .retain(|finding| finding.kind != FindingKind::Setting);
-        let errors = self.errors.into_iter().map(|error| (error.key, error.message));
+        let errors = self
+            .errors
+            .iter()
+            .map(|error| (error.key.clone(), error.to_string()));
         let warnings = self
             .warnings
             .into_iter()

@@ -7,7 +7,6 @@ pub mod java_order;
 pub mod key;
 mod recreated_topics;
 pub mod schema_names;
-mod setting_error;
 pub mod slots;
 pub mod spelling;
 mod target_check;
@@ -17,7 +16,8 @@ mod values;
 pub use destination::destination_claim;
 pub use ignored_tombstones::IgnoredTombstones;
 pub use recreated_topics::RecreatedTopics;
-pub use setting_error::SettingError;
 pub use target_check::TargetCheck;
 pub use towpath_backoff::{Backoff, Jitter};
+#[doc(inline)]
+pub use towpath_connect::SettingError;
 pub use values::{ConnectorClass, Values};

@@ -53,10 +53,8 @@ pub fn iam_login(
     tls_property: &'static str,
 ) -> Result<Option<IamLogin>, SettingError> {
     // Validation has no results for driver properties, so errors are reported on a declared key.
-    let invalid = |name: &str, error: PropertyError| SettingError {
-        key: format!("database.{name}"),
-        message: error.message,
-    };
+    let invalid =
+        |name: &str, error: PropertyError| SettingError::sentence(&format!("database.{name}"), error.message);
 
     let user = required(properties, "user")?.to_owned();
     let account = Account {

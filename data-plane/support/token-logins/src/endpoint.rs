@@ -12,7 +12,7 @@ use towpath_http_client::{Credentials, Proxy, Tls, Verification};
 
 use crate::assertion::Assertion;
 use crate::options::{Finding, Options};
-use crate::{LoginError, Token, jwt, read_file, requests};
+use crate::{LoginError, Token, jwt, read_text, requests};
 
 pub(crate) const JWT_BEARER_GRANT: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 pub(crate) const JWT_ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
@@ -82,7 +82,7 @@ impl Value {
     fn resolve(&self) -> Result<String, LoginError> {
         match self {
             Self::Text(text) => Ok(text.clone()),
-            Self::File(path) => match String::from_utf8_lossy(&read_file(path)?).trim() {
+            Self::File(path) => match read_text(path)?.trim() {
                 "" => Err(LoginError::transient(format!("`{path}` is empty"))),
                 text => Ok(text.to_owned()),
             },
@@ -153,7 +153,7 @@ impl Endpoint {
                 .filter(|value| !value.is_empty())
         };
         Tls::read("", get, verification).map_err(|error| {
-            let rest = error.message.replacen(&format!("`{}` ", error.key), "", 1);
+            let rest = error.to_string().replacen(&format!("`{}` ", error.key), "", 1);
             (error.key, rest)
         })
     }

@@ -14,7 +14,7 @@ pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn client(tls: &Tls, proxy: &Proxy, [connect, read]: [Duration; 2]) -> Result<Client, LoginError> {
     let builder =
-        towpath_http_client::builder(tls, proxy).map_err(|error| LoginError::permanent(error.message))?;
+        towpath_http_client::builder(tls, proxy).map_err(|error| LoginError::permanent(error.to_string()))?;
     let built = builder.connect_timeout(connect).timeout(connect + read).build();
     built.map_err(|cause| LoginError::permanent(format!("cannot create an HTTP client: {}", Chain(&cause))))
 }
@@ -22,8 +22,8 @@ pub(crate) fn client(tls: &Tls, proxy: &Proxy, [connect, read]: [Duration; 2]) -
 /// Returns the client for a cloud provider's service. The services without TLS are local to the machine, so requests to
 /// them bypass the proxy.
 pub(crate) fn cloud_client(url: &Url) -> Result<Client, LoginError> {
-    let tls =
-        Tls::read("", |_| None, Verification::Full).map_err(|error| LoginError::permanent(error.message))?;
+    let tls = Tls::read("", |_| None, Verification::Full)
+        .map_err(|error| LoginError::permanent(error.to_string()))?;
     let proxy = match url.scheme() {
         "http" => Proxy::Direct,
         _ => Proxy::Environment,

@@ -5,6 +5,7 @@ mod cron;
 use std::time::Duration;
 
 use chrono_tz::Tz;
+use towpath_types::SettingError;
 
 pub use cron::Schedule;
 
@@ -47,15 +48,6 @@ pub struct VerifySettings {
     pub sink: Option<String>,
     /// Empty means all captured tables.
     pub tables: Vec<String>,
-}
-
-/// An invalid value, displayed in the form of Kafka Connect's validation errors.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("Invalid value {value} for configuration {key}: {reason}")]
-pub struct SettingError {
-    pub key: &'static str,
-    pub value: String,
-    pub reason: String,
 }
 
 impl Default for RunSettings {
@@ -120,10 +112,12 @@ fn setting<'a, T>(
     let Some(text) = get(key).map(str::trim).filter(|text| !text.is_empty()) else {
         return Ok(None);
     };
-    parse(text).map(Some).map_err(|reason| SettingError {
-        key,
-        value: text.to_owned(),
-        reason,
+    parse(text).map(Some).map_err(|reason| {
+        // The wording is that of Kafka Connect's validation errors.
+        SettingError::sentence(
+            key,
+            format!("Invalid value {text} for configuration {key}: {reason}"),
+        )
     })
 }
 

@@ -61,10 +61,7 @@ fn problems(flavour: Flavour, topics: &[String], values: &Values<'_>) -> Vec<Set
 }
 
 fn on_each(keys: &[&str], message: &str, found: &mut Vec<SettingError>) {
-    found.extend(keys.iter().map(|&key| SettingError {
-        key: key.to_owned(),
-        message: message.to_owned(),
-    }));
+    found.extend(keys.iter().map(|&key| SettingError::sentence(key, message)));
 }
 
 fn credentials(values: &Values<'_>, found: &mut Vec<SettingError>) {

@@ -174,9 +174,11 @@ fn connect_timeout(config: &ConfigMap) -> Result<Duration, SettingError> {
 fn tls_settings(config: &ConfigMap, properties: &Properties) -> Result<TlsSettings, SettingError> {
     let class = config.get("connector.class").unwrap_or_default();
     let is_mariadb = class.to_ascii_lowercase().contains("mariadb");
-    let driver = options::tls(properties, is_mariadb).map_err(|error| SettingError {
-        key: key_of(config, error.property.unwrap_or("sslMode")),
-        message: error.message,
+    let driver = options::tls(properties, is_mariadb).map_err(|error| {
+        SettingError::sentence(
+            &key_of(config, error.property.unwrap_or("sslMode")),
+            error.message,
+        )
     })?;
 
     let authority = tls::store(properties, &[("ssl.truststore", "ssl.truststore.password")]);

@@ -65,9 +65,11 @@ impl Settings {
     /// If a required key is missing, a value is invalid, or the worker's `connector.allowed.hosts` excludes a host.
     pub fn from_config(config: &ConfigMap) -> Result<Self, SettingError> {
         let mut properties = properties(config);
-        let invalid = |error: PropertyError| SettingError {
-            key: key_of(config, error.property.unwrap_or("sslmode")),
-            message: error.message,
+        let invalid = |error: PropertyError| {
+            SettingError::sentence(
+                &key_of(config, error.property.unwrap_or("sslmode")),
+                error.message,
+            )
         };
 
         let mut tls = pgjdbc::tls(&properties).map_err(invalid)?;

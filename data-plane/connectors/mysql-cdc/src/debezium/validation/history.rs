@@ -19,7 +19,7 @@ pub(crate) async fn check_brokers(settings: &HistorySettings) -> Result<(), Sett
 
     // Skip the probe without an error if a broker is not on the allowlist, which need not name the worker's own
     // brokers.
-    let is_unlisted = |&(host, port): &(&str, u16)| hosts::check(Some(host), Some(port)).is_err();
+    let is_unlisted = |&(host, port): &(&str, u16)| !hosts::is_allowed(host, port);
     if brokers.is_empty() || brokers.iter().any(is_unlisted) {
         return Ok(());
     }
@@ -34,11 +34,11 @@ pub(crate) async fn check_brokers(settings: &HistorySettings) -> Result<(), Sett
         Err(_) => format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
     };
 
-    Err(SettingError {
-        key: BROKERS.to_owned(),
-        message: format!(
+    Err(SettingError::sentence(
+        BROKERS,
+        format!(
             "cannot connect to any broker of the schema history: {cause}; set `{BROKERS}` to brokers that the workers \
              can reach"
         ),
-    })
+    ))
 }

@@ -93,6 +93,6 @@ fn every_host_must_be_allowed_by_the_worker() {
     let allowed: hosts::AllowedHosts = "db,a,b,c,[::1],[::2]".parse().unwrap();
     allowed.enforce();
     let error = parse(&[("database.hostname", "a,elsewhere")]).unwrap_err();
-    assert!(error.message.contains("elsewhere:5432"), "{error}");
-    assert!(error.message.contains("connector.allowed.hosts"), "{error}");
+    assert!(error.to_string().contains("elsewhere:5432"), "{error}");
+    assert!(error.to_string().contains("connector.allowed.hosts"), "{error}");
 }
