@@ -6,6 +6,8 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use towpath_types::quoted;
+
 use crate::command_log::{CommandLog, Level};
 use crate::style::Style;
 
@@ -224,8 +226,11 @@ impl Printer {
     fn prepare_line(&self, text: &str) -> String {
         let mut line = format!("{text}\n");
         if self.is_embedded {
-            line = line.replace("`kcctl replicate --ordered", "`kcctl replicate");
-            line = line.replace("`kcctl replicate", "`towpath replicate");
+            let commands = [
+                ("kcctl replicate --ordered", "towpath replicate"),
+                ("kcctl replicate", "towpath replicate"),
+            ];
+            line = quoted::replace_prefixes(&line, &commands);
             self.live().has_named_kcctl |= line.contains("`kcctl ");
         }
         line

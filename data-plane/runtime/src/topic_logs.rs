@@ -22,6 +22,7 @@ use towpath_kafka_api::{
     ClientError, ClientOwner, KafkaClients, Mark, NewTopic, OffsetRanges, OutgoingRecord, ReadAs,
     RecordProducer, TopicReader,
 };
+use towpath_types::quoted;
 
 use self::inbox::KafkaInbox;
 
@@ -166,12 +167,17 @@ impl KafkaLog {
             )),
             error => crate::unit::client_error(error),
         };
-        let mut cause = error.message().replace("`admin.override.", "`producer.override.");
-        if self.is_isolated {
-            // Remove `override.` from the keys in the message. The settings reach the clients as overrides, but the
-            // user did not write them that way.
-            cause = cause.replace("er.override.", "er.");
-        }
+        // The settings reach the clients as overrides, but the user of an isolated log did not write them that way.
+        let prefixes: &[_] = if self.is_isolated {
+            &[
+                ("admin.override.", "producer."),
+                ("producer.override.", "producer."),
+                ("consumer.override.", "consumer."),
+            ]
+        } else {
+            &[("admin.override.", "producer.override.")]
+        };
+        let cause = quoted::replace_prefixes(error.message(), prefixes);
         ConnectorError::new(
             error.kind(),
             format!("cannot {action} topic \"{}\": {cause}", self.topic),

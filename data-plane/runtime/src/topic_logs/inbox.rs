@@ -15,6 +15,7 @@ use towpath_connect::{ConnectorError, Result, TopicPartition};
 use towpath_kafka_api::{
     ClientError, ClientOwner, KafkaClients, Mark, OffsetRanges, ReadAs, SinkGroup, Subscription, TopicReader,
 };
+use towpath_types::quoted;
 
 /// The maximum number of records in one read.
 const MAX_RECORDS: usize = 64;
@@ -106,10 +107,12 @@ impl KafkaInbox {
 
     fn error(&self, action: &str, error: ClientError) -> ConnectorError {
         let error = crate::unit::client_error(error);
-        // Rewrite the keys in the message to `consumer.*`. The settings reach the clients as overrides, but the user
-        // did not write them that way.
-        let cause = error.message().replace("`admin.override.", "`consumer.");
-        let cause = cause.replace("`consumer.override.", "`consumer.");
+        // The settings reach the clients as overrides, but the user did not write them that way.
+        let prefixes = [
+            ("admin.override.", "consumer."),
+            ("consumer.override.", "consumer."),
+        ];
+        let cause = quoted::replace_prefixes(error.message(), &prefixes);
         let topic = &self.partition.topic;
         ConnectorError::new(
             error.kind(),

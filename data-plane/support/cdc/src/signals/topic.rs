@@ -17,6 +17,7 @@ use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::topic_log::{InboxBatch, TopicInbox, TopicLogs};
 use towpath_connect::{ConfigMap, ConnectorError, Finding, FindingKind, Result, Severity};
 use towpath_connector_kit::{SettingError, Values};
+use towpath_types::quoted;
 use tracing::{Instrument, debug, warn};
 
 use super::{CHANNELS, Signal};
@@ -353,7 +354,7 @@ fn report(current: &mut Option<Finding>, finding: Option<Finding>) {
 }
 
 fn describe(error: &ConnectorError) -> String {
-    let cause = error.message().replace("`consumer.", "`signal.consumer.");
+    let cause = quoted::replace_prefixes(error.message(), &[("consumer.", "signal.consumer.")]);
     format!("the `kafka` signal channel: {cause}")
 }
 
