@@ -525,7 +525,7 @@ impl<'a> Checker<'a> {
         // Hide the findings that no table matches, because they name keys that the user has not written.
         let is_shown = |message: &str| infos.cause_of(message) != Some(NO_TABLE);
         let keyed = |key: &str, message: &str| {
-            let finding = Finding::new(name, format!("`{key}`: {message}")).with_key(key);
+            let finding = Finding::at_key(name, key, message);
             if infos.cause_of(message) != Some(NO_RECORD_KEY) {
                 return finding;
             }

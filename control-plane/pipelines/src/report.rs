@@ -34,6 +34,8 @@ pub(crate) struct Finding {
     code: Code,
     pub(crate) connector: String,
     pub(crate) key: String,
+    /// Whether the message is printed after the key's name.
+    pub(crate) shows_key: bool,
     pub(crate) field: &'static str,
     pub(crate) message: String,
     fix: String,
@@ -107,9 +109,18 @@ impl Finding {
             code: Code::Check,
             connector: connector.to_owned(),
             key: String::new(),
+            shows_key: false,
             field: "",
             message: message.into(),
             fix: String::new(),
+        }
+    }
+
+    /// The finding for an error or warning that a connector's validation has reported at `key`.
+    pub(crate) fn at_key(connector: &str, key: &str, message: &str) -> Self {
+        Self {
+            shows_key: true,
+            ..Self::new(connector, message).with_key(key)
         }
     }
 
@@ -147,6 +158,13 @@ impl Finding {
             fix: fix.into(),
             ..self
         }
+    }
+
+    fn text(&self) -> String {
+        if self.shows_key {
+            return format!("`{}`: {}", self.key, self.message);
+        }
+        self.message.clone()
     }
 }
 
@@ -243,7 +261,7 @@ impl Report {
                     &finding.connector,
                     finding.field,
                     key,
-                    &finding.message,
+                    finding.text(),
                     &finding.fix,
                 )) {
                     continue;
@@ -255,7 +273,7 @@ impl Report {
                     connector: finding.connector.clone(),
                     key: finding.key.clone(),
                     field: finding.field.to_owned(),
-                    message: self.masked(&with_globs(&finding.message)),
+                    message: self.masked(&with_globs(&finding.text())),
                     fix: finding.fix.clone(),
                 });
             }

@@ -339,7 +339,11 @@ pub(crate) async fn warn_of_idle(
         let state = stored
             .get(name)
             .map_or(TargetState::Running, |stored| stored.state);
-        if state == TargetState::Running {
+        // `towpath replicate` stops its pipeline before this request, and resumes it afterwards.
+        let is_resumed = state == TargetState::Stopped
+            && cluster.is_command_line()
+            && stored.contains_key(&pipeline.source.name);
+        if state == TargetState::Running || is_resumed {
             continue;
         }
 

@@ -1,6 +1,6 @@
 //! Restates findings about generated configurations in the terms of the request that they come from.
 
-use towpath_types::copy;
+use towpath_types::{copy, quoted};
 
 use crate::error::Field;
 use crate::glob::{ColumnGlob, Glob};
@@ -11,11 +11,11 @@ use crate::targets::INDEX_PREFIX;
 
 /// Replaces the generated regular expressions that a message quotes with their globs.
 pub fn with_globs(text: &str) -> String {
-    replace_quoted(text, |quoted| {
-        if let Some(column) = ColumnGlob::from_expression(quoted) {
+    quoted::replace(text, |name| {
+        if let Some(column) = ColumnGlob::from_expression(name) {
             return Some(format!("`{column}`"));
         }
-        let (_, expression) = quoted.strip_prefix("(?-i)(?!(?:")?.split_once(")$)")?;
+        let (_, expression) = name.strip_prefix("(?-i)(?!(?:")?.split_once(")$)")?;
         Some(format!("`{}`", Glob::from_expression(expression)?))
     })
 }
@@ -50,14 +50,13 @@ impl Pipeline {
                 .with_fix("remove the setting, or create the pipeline with `--topic-per-table`");
         }
 
-        let prefix = format!("`{}`: ", finding.key);
         let origin = origin(&finding.key).filter(|_| !is_custom(&finding.key));
         // A connector reports on its server and tables at these keys, so naming the key would not help the user.
         let is_internal = finding.key.starts_with("copy.") || finding.key == "publication.name";
         let is_generic = origin.is_some() || (is_internal && !is_custom(&finding.key));
+        finding.shows_key &= !is_generic;
 
-        let rest = finding.message.strip_prefix(&prefix).filter(|_| is_generic);
-        let mut message = replace_quoted(rest.unwrap_or(&finding.message), |key| {
+        let mut message = quoted::replace(&finding.message, |key| {
             let (field, part) = self::origin(key).filter(|_| !is_custom(key))?;
             Some(format!("{part}`{field}`"))
         });
@@ -113,16 +112,4 @@ fn origin(key: &str) -> Option<(Field, &'static str)> {
         _ => return None,
     };
     Some((Field(field), part))
-}
-
-/// Replaces texts in backticks, including the backticks. MySQL's names have backticks too, so any two backticks may
-/// form a pair.
-fn replace_quoted(text: &str, replace: impl Fn(&str) -> Option<String>) -> String {
-    let mut replaced = text.to_owned();
-    for quoted in text.split('`') {
-        if let Some(new) = replace(quoted) {
-            replaced = replaced.replace(&format!("`{quoted}`"), &new);
-        }
-    }
-    replaced
 }

@@ -39,12 +39,16 @@ impl Checker<'_> {
                 schema != "public" && !schema.starts_with(SINK_SCHEMAS) && !is_excluded
             });
             if !schemas.is_empty() {
-                let message = format!(
-                    "only the schema public is copied, without the tables in {}; `--tables '*.*'` copies all \
-                     schemas, and `kcctl patch pipeline {} --add-tables '*.*'` adds them later",
-                    listed(&Vec::from_iter(schemas)),
-                    pipeline.name
+                let mut message = format!(
+                    "only the schema public is copied, without the tables in {}; `--tables '*.*'` copies all schemas",
+                    listed(&Vec::from_iter(schemas))
                 );
+                // The next start of `towpath replicate` would undo a patch.
+                if !self.cluster.is_command_line() {
+                    let name = &pipeline.name;
+                    message +=
+                        &format!(", and `kcctl patch pipeline {name} --add-tables '*.*'` adds them later");
+                }
                 self.report.warning(
                     Finding::general(message)
                         .with_code(Code::OmittedSchemas)

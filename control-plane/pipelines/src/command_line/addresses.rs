@@ -154,7 +154,7 @@ fn address(source: &ConnectorConfig) -> String {
 
 fn report_unreadable(source: &Connector, infos: &Validation, report: &mut Report) {
     for (key, message) in infos.errors() {
-        report.error(Finding::new(&source.name, format!("`{key}`: {message}")).with_key(key));
+        report.error(Finding::at_key(&source.name, key, message));
     }
     if report.is_valid() {
         let message = "the source could not be identified; check that its user may replicate, and try again";

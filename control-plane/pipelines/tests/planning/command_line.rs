@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use towpath_wire::v1;
 
-use crate::memory::{Memory, SINK, SOURCE, assert_has, assert_refused, assert_valid};
+use crate::memory::{Memory, SINK, SOURCE, assert_has, assert_refused, assert_valid, findings};
 
 const LIMIT: &str = "byte.rate.limit";
 
@@ -154,4 +154,39 @@ fn omitted_cast_does_not_keep_a_replaced_target_schema() {
         cluster.config(SINK)["copy.casts"],
         "t.b=text,public=rename-schema:b"
     );
+}
+
+#[test]
+fn patch_is_not_suggested_to_the_command_that_would_undo_it() {
+    for is_command_line in [false, true] {
+        let mut cluster = Memory::new().on(SOURCE, |answer| {
+            answer.recommend("table.exclude.list", &["sales.leads"]);
+        });
+        cluster.is_command_line = is_command_line;
+
+        let plan = cluster.check(json!({"ordered": true}));
+        let omitted = plan
+            .findings
+            .iter()
+            .find(|finding| finding.code == "omitted-schemas");
+        assert_eq!(
+            omitted.unwrap().message.contains("--add-tables"),
+            !is_command_line
+        );
+    }
+}
+
+#[test]
+fn stopped_connectors_are_not_reported_to_the_command_that_resumes_them() {
+    let mut cluster = Memory::new();
+    cluster.failures = ["ResetTarget shop-sink", "Delete shop-source", "Delete shop-sink"]
+        .map(|step| (step, 503))
+        .into();
+    cluster.try_create(json!({})).unwrap_err();
+
+    for is_command_line in [false, true] {
+        cluster.is_command_line = is_command_line;
+        let found = findings(&cluster.create(json!({})));
+        assert_eq!(found.contains("not-running"), !is_command_line, "{found}");
+    }
 }

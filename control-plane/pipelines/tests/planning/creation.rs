@@ -162,3 +162,19 @@ fn repeated_request_stores_a_new_password_only_if_it_works() {
         assert_refused(&cluster.create(request("hunter3")), &["differs"]);
     }
 }
+
+#[test]
+fn finding_names_the_request_field_instead_of_a_generated_key() {
+    let cluster = Memory::new().on(SOURCE, |answer| {
+        answer.error("database.user", "any words about `database.password`");
+        answer.error("snapshot.mode", "other words");
+    });
+    let plan = cluster.check(json!({}));
+    let messages = Vec::from_iter(plan.findings.iter().map(|finding| finding.message.as_str()));
+    for expected in [
+        "any words about the password in `source_url`",
+        "`snapshot.mode`: other words",
+    ] {
+        assert!(messages.contains(&expected), "{messages:?}");
+    }
+}

@@ -244,7 +244,7 @@ impl LocalCopy {
         server: &LocalServer,
         before: Option<&v1::Pipeline>,
     ) -> Result<(), CommandError> {
-        let mut plan = match before {
+        let plan = match before {
             Some(pipeline) if self.args.remove => {
                 if !self.request.target_urls.is_empty() {
                     self.printer
@@ -265,12 +265,6 @@ impl LocalCopy {
             None if self.is_dry_run() => check(session, &self.request).await?,
             None => create(session, &self.request).await?,
         };
-        for finding in &mut plan.findings {
-            // Remove the advice to use `kcctl patch pipeline`, because the next start would undo such a patch.
-            if let Some(start) = finding.message.find(", and `kcctl patch pipeline ") {
-                finding.message.truncate(start);
-            }
-        }
 
         plan::report(session, &plan, Format::Table, Attempt::Create)?;
         if self.is_dry_run() {

@@ -74,7 +74,9 @@ pub(super) async fn update(
 
     advise_on_differences(&mut plan, pipeline);
     warn_of_alias(session, &plan, pipeline);
-    resume(session, pipeline, &mut plan).await?;
+    if plan.is_valid {
+        resume(session, pipeline).await?;
+    }
     Ok(plan)
 }
 
@@ -98,21 +100,12 @@ fn has_all_targets(plan: &PipelinePlan, pipeline: &Pipeline) -> bool {
     targets.all(|target| plan.connectors.iter().any(|planned| planned.name == target.sink))
 }
 
-async fn resume(
-    session: &Session<'_>,
-    pipeline: &Pipeline,
-    plan: &mut PipelinePlan,
-) -> Result<(), CommandError> {
+async fn resume(session: &Session<'_>, pipeline: &Pipeline) -> Result<(), CommandError> {
     let stored = session.cluster.stored(true).await?;
     let sinks = pipeline.targets.iter().map(|target| &target.sink);
     for name in sinks.chain([&pipeline.source]) {
         if stored.get(name).and_then(|connector| connector.state) == Some(TargetState::Stopped) {
-            let prefix = format!("{name} ");
-            plan.findings
-                .retain(|finding| finding.code != "not-running" || !finding.message.starts_with(&prefix));
-            if plan.is_valid {
-                session.cluster.change(name, Change::Resume).await?;
-            }
+            session.cluster.change(name, Change::Resume).await?;
         }
     }
     Ok(())
