@@ -4,8 +4,13 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use towpath_raft::StoreError;
 use towpath_types::{Chain, ErrorCode};
+
+const ESCAPED_IN_HEADER: &AsciiSet = &CONTROLS.add(b'%');
+/// Proxies limit a response's headers, often to 4 KiB in total.
+const MAX_FIX_HEADER_BYTES: usize = 2048;
 
 /// The `Retry-After` delay of a 503 response.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -102,7 +107,11 @@ pub(crate) enum ApiError {
     Refused { status: StatusCode, message: String },
     /// An error with a code that its variant does not imply. See [`Self::with_code`].
     #[error("{error}")]
-    Coded { code: ErrorCode, error: Box<Self> },
+    Coded {
+        code: ErrorCode,
+        fix: String,
+        error: Box<Self>,
+    },
     #[error(
         "No worker is connected to handle the request: start a worker whose `control.plane.endpoints` point to this \
          control plane, and try again"
@@ -164,9 +173,15 @@ fn last_known(leader: Option<&str>) -> String {
 impl ApiError {
     /// Gives an error the code that clients act on. Its status and message stay.
     pub(crate) fn with_code(self, code: impl Into<Option<ErrorCode>>) -> Self {
-        match code.into() {
+        self.with_code_and_fix(code.into(), String::new())
+    }
+
+    /// Like [`Self::with_code`], for an error whose message ends with `fix`.
+    pub(crate) fn with_code_and_fix(self, code: Option<ErrorCode>, fix: String) -> Self {
+        match code {
             Some(code) => Self::Coded {
                 code,
+                fix,
                 error: Box::new(self),
             },
             None => self,
@@ -183,6 +198,17 @@ impl ApiError {
             Self::ClassNotFound { .. } => Some(ErrorCode::UnknownClass),
             _ => None,
         }
+    }
+
+    /// The value for [`ErrorCode::FIX_HEADER`], if the error has a fix that fits.
+    pub(crate) fn fix_header(&self) -> Option<String> {
+        let (Self::Coded { fix, .. } | Self::ClassNotFound { advice: fix, .. }) = self else {
+            return None;
+        };
+        let encoded = utf8_percent_encode(fix, ESCAPED_IN_HEADER).to_string();
+        (1..=MAX_FIX_HEADER_BYTES)
+            .contains(&encoded.len())
+            .then_some(encoded)
     }
 
     pub(crate) fn status(&self) -> StatusCode {
@@ -352,6 +378,27 @@ mod tests {
         assert_eq!(status.code(), tonic::Code::InvalidArgument);
         assert_eq!(status.message(), invalid().grpc_message());
         assert_eq!(status.metadata().get("towpath-error-code").unwrap(), "over-quota");
+    }
+
+    #[test]
+    fn fix_for_an_unknown_class_is_also_sent_apart_from_the_message() {
+        use axum::response::IntoResponse as _;
+
+        let unknown = |advice: &str| ApiError::ClassNotFound {
+            class: "Shop".to_owned(),
+            available: String::new(),
+            advice: advice.to_owned(),
+        };
+        let response = crate::rest::reply::RestError::from(unknown("Add `é%`.")).into_response();
+        assert_eq!(response.headers()["towpath-error-fix"], "Add `%C3%A9%25`.");
+
+        let status = tonic::Status::from(unknown("Add `é%`."));
+        assert_eq!(
+            status.metadata().get("towpath-error-fix").unwrap(),
+            "Add `%C3%A9%25`."
+        );
+
+        assert_eq!(unknown(&"long".repeat(1000)).fix_header(), None);
     }
 
     #[test]

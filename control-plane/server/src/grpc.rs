@@ -89,6 +89,9 @@ impl From<ApiError> for Status {
         if let Some(code) = error.error_code() {
             metadata.insert(ErrorCode::HEADER, MetadataValue::from_static(code.as_str()));
         }
+        if let Some(fix) = error.fix_header().and_then(|fix| fix.parse().ok()) {
+            metadata.insert(ErrorCode::FIX_HEADER, fix);
+        }
         if let Some(pause) = error.retry_after() {
             metadata.insert(RETRY_AFTER_METADATA, pause.as_secs().into());
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use percent_encoding::percent_decode;
 use towpath_types::ErrorCode;
 
 use crate::args::durations;
@@ -28,6 +29,8 @@ pub(crate) enum ApiError {
         status: u16,
         code: Option<ErrorCode>,
         message: String,
+        /// The end of `message` that says what to do, if the server has sent it separately.
+        fix: Option<String>,
     },
     #[error("{url} did not answer within {}", durations::show(*.after))]
     TimedOut { url: String, after: Duration },
@@ -71,7 +74,16 @@ impl ApiError {
             status,
             code: code.or_else(|| kafka_connect_text::response_code(status, message)),
             message: lines.join("\n"),
+            fix: None,
         }
+    }
+
+    /// Adds the value of the response's [`ErrorCode::FIX_HEADER`].
+    pub(super) fn with_fix_header(mut self, header: Option<&[u8]>) -> Self {
+        if let Self::Refused { fix, .. } = &mut self {
+            *fix = header.map(|encoded| percent_decode(encoded).decode_utf8_lossy().into_owned());
+        }
+        self
     }
 
     pub(crate) fn has_code(&self, wanted: ErrorCode) -> bool {
@@ -121,15 +133,12 @@ impl ApiError {
         self.has_code(ErrorCode::UnknownClass)
     }
 
-    /// The end of Towpath's unknown-class error: how to install the class, or why it was not loaded.
+    /// The fix in Towpath's unknown-class error: how to install the class, or why it was not loaded.
     pub(crate) fn class_advice(&self) -> Option<String> {
-        let Self::Refused { message, .. } = self else {
+        let Self::Refused { fix, .. } = self else {
             return None;
         };
-        let (_, advice) = message
-            .split_once("classpath'}. ")
-            .or_else(|| message.split_once("`plugin.path`. "))?;
-        Some(crate::untrusted_text::sanitize_line(advice))
+        fix.as_deref().map(sanitize_line)
     }
 
     pub(crate) fn hint(&self) -> Option<String> {

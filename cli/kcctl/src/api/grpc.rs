@@ -141,7 +141,9 @@ impl Grpc {
             .metadata()
             .get(ErrorCode::HEADER)
             .and_then(|name| ErrorCode::from_name(name.to_str().ok()?));
-        let error = ApiError::from_response(http_status, code, status.message());
+        let fix = status.metadata().get(ErrorCode::FIX_HEADER);
+        let error = ApiError::from_response(http_status, code, status.message())
+            .with_fix_header(fix.map(MetadataValue::as_encoded_bytes));
 
         // A server answers a method that it lacks with a denial, unless the caller is an admin.
         if status.code() == Code::Unimplemented || error.has_code(ErrorCode::UnknownRoute) {

@@ -162,6 +162,7 @@ impl Cluster {
                 status,
                 code,
                 message,
+                ..
             } => ApiError::from_response(status, code, &sanitize_trace(&message)),
             other => other,
         })

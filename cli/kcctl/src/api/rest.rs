@@ -138,6 +138,7 @@ impl Rest {
             .headers()
             .get(ErrorCode::HEADER)
             .and_then(|name| ErrorCode::from_name(name.to_str().ok()?));
+        let fix = response.headers().get(ErrorCode::FIX_HEADER).cloned();
 
         let body = response
             .bytes()
@@ -147,7 +148,8 @@ impl Rest {
         if status.is_success() {
             Ok(Answer { status, body })
         } else {
-            Err(self.refused(status, code, &body))
+            let error = self.refused(status, code, &body);
+            Err(error.with_fix_header(fix.as_ref().map(HeaderValue::as_bytes)))
         }
     }
 

@@ -99,23 +99,17 @@ fn patched(mut config: ConnectorConfig, patch: &ConnectorConfig) -> ConnectorCon
 }
 
 /// Adds the invalid keys that a rejection does not name.
-fn with_keys(error: ApiError, invalid_keys: &[String]) -> ApiError {
+fn with_keys(mut error: ApiError, invalid_keys: &[String]) -> ApiError {
     let ApiError::Refused {
-        status: 400,
-        code,
-        mut message,
-    } = error
+        status: 400, message, ..
+    } = &mut error
     else {
         return error;
     };
     let unnamed = invalid_keys.iter().filter(|key| !message.contains(key.as_str()));
     let unnamed: Vec<_> = unnamed.map(|key| format!("`{}`", sanitize_line(key))).collect();
     if !unnamed.is_empty() {
-        message += &format!("\nCheck {}.", unnamed.join(", "));
+        *message += &format!("\nCheck {}.", unnamed.join(", "));
     }
-    ApiError::Refused {
-        status: 400,
-        code,
-        message,
-    }
+    error
 }

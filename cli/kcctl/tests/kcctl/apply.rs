@@ -393,3 +393,20 @@ fn unknown_class_hint_is_the_advice_of_the_server() {
     );
     assert!(output.stderr.ends_with("hint: X needs Java 25.\n"), "{output:?}");
 }
+
+#[test]
+fn unknown_class_error_shows_the_fix_that_the_server_sends() {
+    let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::Plugins]);
+    server.refuse_with_fix("POST /connectors", "unknown-class", "Install `%C3%A9.jar`.");
+    let kcctl = Kcctl::for_server(&server);
+    let file = kcctl.write(
+        "x.json",
+        r#"{"name":"x","config":{"connector.class":"nope.Nope"}}"#,
+    );
+    let output = kcctl.run(&["apply", "-f", &file]);
+    assert!(
+        output.stderr.contains("hint: Install `é.jar`."),
+        "{}",
+        output.stderr
+    );
+}

@@ -82,6 +82,13 @@ impl RestServer {
         )
     }
 
+    /// Queues an error response that has a code, and the percent-encoded `fix` in a header.
+    pub(crate) fn refuse_with_fix(&self, request: &str, code: &str, fix: &str) -> &Self {
+        let response = reply_json(400, json!({"error_code": 400, "message": "any words"}));
+        let response = response.header("towpath-error-code", code);
+        self.queue(request, response.header("towpath-error-fix", fix))
+    }
+
     fn queue(&self, request: &str, response: Response) -> &Self {
         self.state.send_modify(|state| {
             let answers = state.answers.entry(request.to_owned()).or_default();

@@ -96,6 +96,15 @@ impl IntoResponse for RestError {
                 code.as_str(),
             );
         }
+        if let Self::Api(error) = &self
+            && let Some(fix) = error.fix_header()
+        {
+            set(
+                &mut response,
+                HeaderName::from_static(ErrorCode::FIX_HEADER),
+                &fix,
+            );
+        }
         if let Self::NoSuchMethod(methods) = &self {
             set(&mut response, ALLOW, &methods.join(","));
         }
