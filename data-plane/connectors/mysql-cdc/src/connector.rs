@@ -11,14 +11,8 @@ use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
 };
 
-use crate::catalog::restores::Restores;
-use crate::debezium::offset::cascades::Cascades;
-use crate::debezium::offset::losses::Losses;
-use crate::debezium::offset::prepared::Prepared;
-use crate::debezium::offset::published::Published;
-use crate::debezium::on_demand::check_backfills;
-use crate::debezium::row_reader;
 use crate::debezium::task::BinlogTask;
+use crate::debezium::{self, row_reader};
 use crate::keys::{Class, claims};
 use crate::ordered::{self, OrderedTask};
 use crate::settings::Settings;
@@ -82,14 +76,9 @@ impl SourceConnector for BinlogConnector {
             Polls::check_partition(partition.as_ref())?;
             if config.is_ordered_copy() {
                 Box::pin(ordered::check_offset(self.class, config, offset)).await?;
-                continue;
+            } else {
+                Box::pin(debezium::check_offset(self.class, config, offset)).await?;
             }
-            Published::from_offset(offset)?;
-            Cascades::from_offset(offset)?;
-            Prepared::from_offset(offset)?;
-            Restores::from_offset(offset)?;
-            Losses::from_offset(offset)?;
-            Box::pin(check_backfills(self.class, config, offset)).await?;
         }
         Ok(true)
     }

@@ -5,8 +5,8 @@ pub(crate) mod ordered;
 
 use towpath_cdc::debezium1;
 use towpath_cdc::keys::{Defaults, NEEDS_JAVA, login};
-use towpath_connect::config_def::Validator;
-use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
+use towpath_connect::config_def::{ConfigWarning, Validator};
+use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, UnsupportedKey};
 use towpath_connector_kit::ConnectorClass;
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, long, optional, secret, text};
 use towpath_mysql_wire::Flavor;
@@ -56,7 +56,7 @@ impl ConnectorClass for Class {
             .pass_through("driver.")
             .claim_with(claims::claims)
             .probe_claims_with(|config| Box::pin(claims::probe(config)))
-            .warn_with(crate::validation::property_warnings)
+            .warn_with(property_warnings)
             .warn_with(|config| debezium1::ignored_filters(config, "database"));
 
         unsupported(self)
@@ -222,6 +222,18 @@ fn unsupported(class: Class) -> Vec<UnsupportedKey> {
         ));
     }
     keys
+}
+
+/// Warns about driver properties that have no effect. Needs no connection.
+fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let settings = towpath_mysql_wire::Settings::from_config(config);
+    let ignored = settings.map(|settings| settings.ignored_properties());
+    let message = "the native connector has no JDBC driver, and ignores this property; remove it";
+    let warning = |key: String| {
+        let reason = towpath_mysql_wire::iam::unused_reason(&key);
+        ConfigWarning::new(&key, reason.unwrap_or_else(|| message.to_owned()))
+    };
+    ignored.unwrap_or_default().into_iter().map(warning).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,12 @@
-//! Change data capture (CDC) for MySQL and MariaDB, with the configuration, records and offsets of Debezium's connectors.
+//! Change data capture (CDC) for MySQL and MariaDB, in two formats.
 //!
-//! The task reads a snapshot and then the binlog, as a replica does. The binlog has no column names, so the task keeps the
-//! tables' definitions at its position, and stores their changes in Debezium's schema history.
+//! - `debezium` has the configuration, records and offsets of Debezium's connectors.
+//! - `ordered` is the source of an ordered copy (`copy.ordered`).
+//! - `catalog` has what both know of the captured tables, and the order of validation's checks.
+//! - `server` has the connections, the binlog position and the checks of the server.
+//!
+//! The formats never import each other, and `server` and `catalog` import neither. `keys` and `settings` describe the
+//! whole configuration. Only `connector` and `validation` choose between the formats.
 
 mod catalog;
 mod connector;

@@ -10,13 +10,12 @@ mod group;
 mod loads;
 mod offset;
 mod scan;
-pub(crate) mod schema;
+mod schema;
 mod session;
 mod snapshot;
 mod task;
 pub(crate) mod validation;
 pub(crate) mod verify;
 
-pub(crate) use self::connect::identity;
 pub(crate) use self::offset::check_offset;
 pub(crate) use self::task::OrderedTask;

@@ -1,22 +1,24 @@
 //! The connector's settings.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_cdc::filter::Patterns;
 use towpath_cdc::keys::NEEDS_JAVA;
 use towpath_cdc::modes::{FailureMode, TimeMode};
-use towpath_cdc::{CommonSettings, QueryTimeout, TableId};
-use towpath_connect::{ConfigMap, Result};
+use towpath_cdc::{CommonSettings, Polls, QueryTimeout, TableId};
+use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_connector_kit::{SettingError, Values};
 use towpath_copy::conditions::Conditions;
+use towpath_copy::connector::CHECK_INTERVAL;
+use towpath_copy::keys::{ORDERED, topic};
 use towpath_mysql_history::HistorySettings;
 use towpath_mysql_types::TypeOptions;
 
-use crate::debezium::snapshot::lock::Locking;
 use crate::hash::stable_hash;
 use crate::keys::Class;
-use crate::keys::ordered::{OrderedSettings, read_settings};
+use crate::keys::ordered::RULES;
 
 const BUILTIN_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "information_schema"];
 const TABLE_FILTERS: [&str; 5] = [
@@ -56,6 +58,21 @@ pub(crate) struct Settings {
     ignores_builtin: bool,
 }
 
+#[derive(Clone)]
+pub(crate) struct OrderedSettings {
+    pub(crate) writer: towpath_copy::source::Settings,
+    pub(crate) check_interval: Duration,
+}
+
+/// The value of `snapshot.locking.mode`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Locking {
+    None,
+    Minimal,
+    Extended,
+    Percona { may_lock_tables: bool },
+}
+
 /// What `auto.backfill` has to know about the server. Only a task with that setting fills it in.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ServerBehavior {
@@ -93,7 +110,7 @@ impl Settings {
         if values.given.is_ordered_copy() {
             return Ok(Self {
                 conditions,
-                ..read_settings(values)?
+                ..read_ordered(values)?
             });
         }
 
@@ -198,6 +215,28 @@ impl Settings {
     }
 }
 
+impl Locking {
+    fn read(values: &Values<'_, Class>) -> Result<Self, SettingError> {
+        const KEY: &str = "snapshot.locking.mode";
+        Ok(match values.word(KEY).as_str() {
+            "none" => Self::None,
+            "minimal" => Self::Minimal,
+            "extended" => Self::Extended,
+            "minimal_percona" => Self::Percona {
+                may_lock_tables: true,
+            },
+            "minimal_percona_no_table_locks" => Self::Percona {
+                may_lock_tables: false,
+            },
+            _ => {
+                let known =
+                    "`minimal`, `extended`, `none`, `minimal_percona` or `minimal_percona_no_table_locks`";
+                return Err(SettingError::unknown_value(KEY, known));
+            }
+        })
+    }
+}
+
 impl GtidSettings {
     fn read(values: &Values<'_, Class>) -> Result<Self, SettingError> {
         const EXCLUDES: &str = "gtid.source.excludes";
@@ -275,4 +314,26 @@ fn boolean_columns(values: &Values<'_, Class>) -> Result<Option<Patterns>, Setti
         return Err(unsupported());
     }
     Patterns::parse(KEY, option("selector")).map(Some)
+}
+
+/// Reads the settings of an ordered copy, with the values that the format implies.
+fn read_ordered(values: &Values<'_, Class>) -> Result<Settings, SettingError> {
+    const LOCKING: &str = "snapshot.locking.mode";
+    if values.word(LOCKING).contains("percona") {
+        return Err(SettingError::new(
+            LOCKING,
+            "must be `minimal`, `extended` or `none` with `copy.ordered`, which takes no global lock",
+        ));
+    }
+    let config = RULES.effective(values.given)?;
+    let invalid = |error: ConnectorError| SettingError::new(ORDERED, error.message());
+    let mut settings = Settings::read(&Values::parse(values.flavour, &config).map_err(invalid)?)?;
+    let topic = topic(&settings.common.naming.prefix);
+    let partition = Arc::new(Polls::partition(&settings.common));
+    let writer = towpath_copy::source::Settings::from_config(topic.as_str().into(), partition, values.given);
+    settings.ordered = Some(OrderedSettings {
+        writer: writer.map_err(invalid)?,
+        check_interval: values.duration_ms(CHECK_INTERVAL),
+    });
+    Ok(settings)
 }

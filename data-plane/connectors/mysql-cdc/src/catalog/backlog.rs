@@ -10,14 +10,15 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use towpath_cdc::Metrics;
 use towpath_cdc::validation::{CheckSchedule, ServerFindings};
-use towpath_connect::{ConfigMap, Finding, OffsetMap, OffsetValue};
+use towpath_connect::{Finding, OffsetMap, OffsetValue};
 use towpath_mysql_wire::{Connection, Error, LogPosition};
 use tracing::Instrument;
 
 use super::restores::Listing;
+use super::validation::Validation;
+use super::validation::running::RunningChecks;
 use crate::server::validation::replica::replica_finding;
 use crate::settings::Settings;
-use crate::validation::RunningChecks;
 
 /// The pause between measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -35,12 +36,12 @@ pub(crate) struct Backlog {
 
 impl Backlog {
     pub(crate) fn watch(
-        settings: Arc<Settings>,
-        config: ConfigMap,
+        validation: Validation,
         metrics: Arc<Metrics>,
         findings: ServerFindings,
         start: OffsetMap,
     ) -> Self {
+        let settings = Arc::clone(&validation.settings);
         let (committed, offsets) = watch::channel(start);
         let (positions, listed_at) = watch::channel(None);
         let (listing, listings) = watch::channel(None);
@@ -66,8 +67,7 @@ impl Backlog {
                         check_replica(&mut connection, &replica_sender).await;
                         let checks = RunningChecks {
                             connection,
-                            settings: &settings,
-                            config: &config,
+                            validation: &validation,
                             listed_at: &positions,
                             listing: &listing,
                         };

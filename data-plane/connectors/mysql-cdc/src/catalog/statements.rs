@@ -6,10 +6,16 @@
 use towpath_cdc::TableId;
 use towpath_connect::Result;
 use towpath_mysql_ddl::{Session, emptied_table, mentioned_tables};
-use towpath_mysql_wire::quote_identifier;
+use towpath_mysql_wire::{quote_identifier, quote_literal};
 
-use crate::debezium::stream::lookups;
+use crate::server::database::query_once;
 use crate::settings::Settings;
+
+/// The offset field that lists the tables which such a write may have changed.
+pub(crate) const STATEMENT_FIELD: &str = "towpath_statement_tables";
+pub(crate) const STATEMENT_REASON: &str = "a session logged a statement instead of rows, so the binlog lacks what it \
+    changed in its database through triggers, views or functions";
+pub(crate) const STATEMENT_ADVICE: &str = "set `binlog_format=ROW` for every session";
 
 /// Returns those of `tables` that the statement may have changed.
 pub(crate) async fn reached_tables(
@@ -30,9 +36,18 @@ pub(crate) async fn reached_tables(
     // Older servers log a `DELETE` for each `MEMORY` table after a restart.
     if !tables.is_empty()
         && let Some(emptied) = emptied_table(sql, session)
-        && lookups::is_memory_table(settings, &emptied).await?
+        && is_memory_table(settings, &emptied).await?
     {
         tables.clear();
     }
     Ok(tables)
+}
+
+pub(crate) async fn is_memory_table(settings: &Settings, id: &TableId) -> Result<bool> {
+    let sql = format!(
+        "SELECT engine FROM information_schema.tables WHERE table_schema = {} AND table_name = {}",
+        quote_literal(&id.namespace),
+        quote_literal(&id.name)
+    );
+    Ok(query_once(settings, &sql).await?.as_deref() == Some("MEMORY"))
 }

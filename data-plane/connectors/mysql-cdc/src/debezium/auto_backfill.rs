@@ -13,13 +13,13 @@ use towpath_mysql_ddl::{Catalog, Known, Session, TableDef, Unlogged, dropped_dat
 use towpath_mysql_history::Schemas;
 use towpath_mysql_wire::Connection;
 
-use super::captured::Captured;
+use super::captured::{Captured, definition, has_column};
 use super::offset::cascades::Cascades;
 use super::offset::prepared::Prepared;
 use super::offset::published::{Shape, field_type};
 use super::range_key::select_all_sql;
 use super::records::Records;
-use crate::server::validation::privileges::is_denied;
+use crate::server::codes::is_denied;
 use crate::settings::Settings;
 
 const RECURRING_ROLLBACK: &str = "a logged rollback has restarted its backfill, and its copy stays incomplete while that \
@@ -39,17 +39,6 @@ pub(crate) struct Planner<'a> {
     settings: &'a Settings,
     catalog: &'a Catalog,
     records: &'a mut Records,
-}
-
-pub(super) fn definition<'a>(catalog: &'a Catalog, id: &TableId) -> Option<&'a Arc<TableDef>> {
-    match catalog.get(id)? {
-        Known::Table(table) => Some(table),
-        Known::Unknown(_) => None,
-    }
-}
-
-pub(crate) fn has_column(table: &TableDef, name: &str) -> bool {
-    table.columns.iter().any(|column| column.name == name)
 }
 
 impl<'a> Planner<'a> {

@@ -7,14 +7,14 @@ use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
 use towpath_cdc::{Layout, Row, Table, TableId, intern};
 use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
-use towpath_mysql_ddl::TableDef;
+use towpath_mysql_ddl::{Catalog, Known, TableDef};
 use towpath_mysql_types::{Converter, Described, ValueError, describe, describe_mariadb};
 use towpath_mysql_wire::column_type::{BLOB, BLOB_COMPRESSED, GEOMETRY, JSON, LONGLONG, TIMESTAMP2};
 use towpath_mysql_wire::{Cell, Image, LoggedColumn, TableMap};
 
-use crate::catalog::tables::quoted;
 use crate::keys::Class;
 use crate::server::reselect::Current;
+use crate::server::sql::quoted;
 use crate::settings::Settings;
 
 /// Whether `binlog_row_image=NOBLOB` omits the column. `BLOB` includes `TEXT`.
@@ -286,4 +286,15 @@ impl Captured {
         };
         mode.replace_value(&self.table, &self.layout, index, error)
     }
+}
+
+pub(crate) fn definition<'a>(catalog: &'a Catalog, id: &TableId) -> Option<&'a Arc<TableDef>> {
+    match catalog.get(id)? {
+        Known::Table(table) => Some(table),
+        Known::Unknown(_) => None,
+    }
+}
+
+pub(crate) fn has_column(table: &TableDef, name: &str) -> bool {
+    table.columns.iter().any(|column| column.name == name)
 }

@@ -1,6 +1,6 @@
 //! What the offset records about the copies, besides the binlog position.
 
-pub(crate) mod cascades;
-pub(crate) mod losses;
-pub(crate) mod prepared;
-pub(crate) mod published;
+pub(super) mod cascades;
+pub(super) mod losses;
+pub(super) mod prepared;
+pub(super) mod published;

@@ -5,7 +5,8 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{TextRow, quote_identifier};
 
 use super::captured::Captured;
-use crate::catalog::tables::{LiveTable, quoted};
+use super::live_table::LiveTable;
+use crate::server::sql::{quoted, range_condition};
 
 /// Starts the text of a key value that is stored in hexadecimal, because it is not UTF-8.
 const BINARY: char = '\0';
@@ -18,7 +19,7 @@ pub(crate) struct RangeKey {
     /// The quoted names.
     names: Vec<String>,
     /// The quoted names of the columns whose ranges can miss rows with control characters.
-    /// See [`LiveColumn::has_padded_index`](crate::catalog::tables::LiveColumn::has_padded_index).
+    /// See [`LiveColumn::has_padded_index`](super::live_table::LiveColumn::has_padded_index).
     pub(crate) padded: Vec<String>,
 }
 
@@ -112,29 +113,6 @@ impl RangeKey {
             ))
         })
     }
-}
-
-/// Builds the condition for a key range column by column, because the server uses no index range for `(a, b) > (1, 2)`.
-/// An empty bound is no limit. `compare` gets a column's index in the key, an operator and a value. If `compare` fails,
-/// the error is that index.
-pub(crate) fn range_condition<T>(
-    after: &[T],
-    through: &[T],
-    compare: impl Fn(usize, &str, &T) -> Option<String>,
-) -> Result<String, usize> {
-    let mut conditions = vec!["TRUE".to_owned()];
-    for (bound, before_last, at_last) in [(after, ">", ">"), (through, "<", "<=")] {
-        let mut condition: Option<String> = None;
-        for (part, value) in bound.iter().enumerate().rev() {
-            let compare = |operator| compare(part, operator, value).ok_or(part);
-            condition = Some(match condition {
-                None => compare(at_last)?,
-                Some(rest) => format!("({} OR {} AND {rest})", compare(before_last)?, compare("=")?),
-            });
-        }
-        conditions.extend(condition);
-    }
-    Ok(conditions.join(" AND "))
 }
 
 /// Returns the start of a statement that reads a table. It names each column, so that invisible columns are included.

@@ -1,6 +1,8 @@
 //! The queries with which `kcctl verify` reads the captured tables, on a connection of its own. The definitions come
 //! from the server, so the reader needs neither the schema history nor a server id.
 
+mod hidden;
+
 use std::collections::{BTreeSet, HashMap};
 use std::mem;
 use std::sync::Arc;
@@ -17,14 +19,15 @@ use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, Value};
 use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Flavor, GtidSet, LogPosition, TextRow};
 
+use super::live_table::Declared;
 use super::on_demand::{Reader, connect, describe_unlocked};
 use super::records::{Origin, Records};
-use crate::catalog::hidden;
-use crate::catalog::tables::{Declared, captured_tables};
+use crate::catalog::hidden::{Included, candidates, included};
+use crate::catalog::tables::captured_tables;
 use crate::keys::Class;
-use crate::server::barrier::{Barrier, compare};
+use crate::server::barrier::Barrier;
 use crate::server::database::Database;
-use crate::server::position::Position;
+use crate::server::position::{Position, compare};
 use crate::settings::Settings;
 
 /// How long logged transactions may take to become visible.
@@ -36,7 +39,7 @@ struct BinlogSession {
     records: Records,
     tables: Vec<TableId>,
     /// What the include lists name.
-    included: Vec<hidden::Included>,
+    included: Vec<Included>,
     /// The columns in which a scan has found a date of the year 0000.
     year_zero_columns: HashMap<TableId, BTreeSet<String>>,
 }
@@ -56,7 +59,7 @@ pub(crate) async fn open(class: Class, config: &ConfigMap) -> Result<Box<dyn Row
         options,
         records,
         tables,
-        included: hidden::included(config),
+        included: included(config),
         year_zero_columns: HashMap::new(),
     };
     row_reader(session, settings.common.clone(), source)
@@ -106,7 +109,7 @@ impl Session for BinlogSession {
         topics: &[String],
         offset: Option<&OffsetMap>,
     ) -> Result<Vec<(String, String)>> {
-        let mut candidates = hidden::candidates(&self.included, &self.tables);
+        let mut candidates = candidates(&self.included, &self.tables);
         candidates.extend(hidden::seen_by_task(
             &self.database.settings.common.naming,
             &self.tables,

@@ -4,9 +4,9 @@
 //! The stream still starts at the original position and repeats the changes in between, so the last record of each key
 //! is correct.
 
-pub(crate) mod lock;
+mod lock;
 mod plan;
-pub(crate) mod view;
+mod view;
 
 use std::collections::VecDeque;
 
@@ -20,13 +20,14 @@ use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
 
 use self::lock::Lock;
 use self::plan::TableRead;
-pub(crate) use self::view::{REPEATABLE_READ, View};
+pub(crate) use self::view::View;
+use super::live_table::{Declared, table_property};
 use super::records::Records;
-use crate::catalog::tables::{
-    CREATION_TIME, Declared, TABLE_DEFINITION_CHANGED, is_table_missing, lock_definition, table_property,
-};
+use crate::catalog::tables::CREATION_TIME;
+use crate::server::codes::{TABLE_DEFINITION_CHANGED, is_table_missing};
 use crate::server::database::Database;
 use crate::server::guard::Guard;
+use crate::server::sql::{RELEASE_TABLES, lock_definition};
 
 pub(crate) struct Snapshot {
     tables: Vec<TableRead>,
@@ -280,7 +281,7 @@ impl PartReader<Connection, TextRow> for Sink<'_> {
     }
 
     async fn end(connection: &mut Connection) -> Result<()> {
-        Ok(connection.query(view::RELEASE_TABLES).await.map(drop)?)
+        Ok(connection.query(RELEASE_TABLES).await.map(drop)?)
     }
 }
 

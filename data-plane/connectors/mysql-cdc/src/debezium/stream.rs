@@ -2,9 +2,9 @@
 
 mod decoder;
 mod generated;
-pub(crate) mod lookups;
+mod lookups;
 mod renames;
-pub(crate) mod rollbacks;
+mod rollbacks;
 mod rows;
 mod tables;
 mod transaction;
@@ -21,19 +21,16 @@ use towpath_mysql_history::Schemas;
 use towpath_mysql_wire::{BinlogReader, Body, DumpRequest, Event, GtidSet, LogPosition, Start};
 
 use self::decoder::Decoder;
-pub(crate) use self::tables::{Tables, table_id};
+pub(crate) use self::tables::Tables;
 use super::records::Records;
-use crate::server::barrier::compare;
+use crate::server::binlog::{READ_PAUSE, silence_error};
+use crate::server::codes::FATAL_ERROR_READING_BINLOG;
 use crate::server::database::Database;
+use crate::server::position::compare;
 use crate::server::start::Gap;
 use crate::settings::Settings;
 
 const HEARTBEATS_PER_TIMEOUT: u32 = 3;
-/// The pause after a read that emptied the socket. Without it, a busy stream would cost a system call and a poll for every
-/// transaction.
-pub(crate) const READ_PAUSE: Duration = Duration::from_millis(4);
-/// The server's error for a position that it cannot send.
-pub(crate) const FATAL_ERROR_READING_BINLOG: u16 = 1236;
 
 /// The state that a stream updates, and that outlives the stream.
 pub(crate) struct State<'a> {
@@ -274,12 +271,4 @@ fn as_gap(error: towpath_mysql_wire::Error) -> Result<Gap> {
         return Ok(Gap(error.to_string()));
     }
     Err(error.into())
-}
-
-pub(crate) fn silence_error(settings: &Settings) -> ConnectorError {
-    ConnectorError::retriable(format!(
-        "the server {} sent nothing within `connect.keep.alive.interval.ms` ({} ms); reconnecting",
-        settings.connection,
-        settings.replication_timeout.as_millis()
-    ))
 }

@@ -13,12 +13,13 @@ use towpath_connect::verify::Repair;
 use towpath_connect::{ConfigMap, Finding, OffsetMap, Result, SourceTaskContext};
 
 use self::capture::Capture;
+use super::validation::DebeziumChecks;
 use crate::catalog::backlog::Backlog;
 use crate::catalog::tables::{captured_tables, is_known_empty};
+use crate::catalog::validation::Validation;
 use crate::keys::Class;
 use crate::server::database::Database;
 use crate::settings::Settings;
-use crate::validation;
 
 pub(crate) struct BinlogTask {
     capture: Capture,
@@ -36,7 +37,8 @@ impl Running for BinlogTask {
     /// Takes a position, so that every later change is captured once the task is reported as running.
     async fn start(class: Class, context: &SourceTaskContext, config: &ConfigMap) -> Result<(Self, Polls)> {
         let settings = Arc::new(Settings::parse(class, config)?);
-        let server = validation::log_findings(&settings, config).await;
+        let validation = Validation::new(&settings, config, &DebeziumChecks);
+        let server = validation.log_findings().await;
         let (polls, mut stored) = Polls::start(&settings.common, context).await?;
 
         let name = context.connector();
@@ -66,7 +68,7 @@ impl Running for BinlogTask {
         let metrics = capture.metrics();
         let start = capture.offset();
         let task = Self {
-            backlog: Backlog::watch(settings, config.clone(), metrics, server.clone(), start),
+            backlog: Backlog::watch(validation, metrics, server.clone(), start),
             capture,
             filters,
             server,

@@ -9,12 +9,11 @@ use tracing::warn;
 
 use super::offset::Offset;
 use crate::catalog::restores::{Restores, ServerTime};
-use crate::debezium::stream::FATAL_ERROR_READING_BINLOG;
 use crate::hash::stable_hash;
 use crate::keys::Class;
-use crate::server::barrier::compare;
+use crate::server::codes::FATAL_ERROR_READING_BINLOG;
 use crate::server::database::Database;
-use crate::server::position::Position;
+use crate::server::position::{Position, compare};
 use crate::server::start::{self, Gap};
 use crate::settings::Settings;
 
@@ -264,7 +263,7 @@ impl Server {
 }
 
 /// Hashes the variable that tells servers apart. MariaDB has no UUID.
-pub(crate) async fn identity(connection: &mut Connection) -> Result<u64, Error> {
+pub(super) async fn identity(connection: &mut Connection) -> Result<u64, Error> {
     let name = match connection.flavor() {
         Flavor::MySql => "server_uuid",
         Flavor::MariaDb => "server_id",

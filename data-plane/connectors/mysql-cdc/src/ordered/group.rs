@@ -6,8 +6,7 @@ use std::sync::Arc;
 use towpath_cdc::TableId;
 use towpath_mysql_wire::{Gtid, Rows, TableMap};
 
-use crate::debezium::stream::rollbacks::savepoint_name;
-use crate::debezium::stream::table_id;
+use crate::server::binlog::{savepoint_name, table_id};
 
 /// The maximum size of the rows held for one transaction. A larger transaction releases its oldest rows, and rolling
 /// those back forces a reload.

@@ -14,7 +14,7 @@ use towpath_mysql_wire::{Connection, Flavor, Gtid, GtidSet, LogPosition};
 use super::schema::Schema;
 use crate::catalog::restores::Restores;
 use crate::catalog::stale::StaleTables;
-use crate::debezium::offset::losses::Loss;
+use crate::catalog::statements::STATEMENT_FIELD;
 use crate::hash::stable_hash;
 use crate::keys::Class;
 use crate::server::position::Position;
@@ -87,7 +87,7 @@ impl Offset {
             loss: text(offset, "loss"),
             unlogged: text(offset, "unlogged"),
             restores: Restores::from_offset(offset)?,
-            suspected: StaleTables::from_offset(offset, Loss::Statement.field())?,
+            suspected: StaleTables::from_offset(offset, STATEMENT_FIELD)?,
             resync: number(offset, "resync")?,
             request: number(offset, "request")?,
             tables: required("tables")?,
@@ -124,7 +124,7 @@ impl Offset {
         ]);
 
         self.restores.store(&mut map);
-        self.suspected.store(&mut map, Loss::Statement.field());
+        self.suspected.store(&mut map, STATEMENT_FIELD);
         map
     }
 

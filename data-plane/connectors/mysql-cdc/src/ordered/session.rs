@@ -32,9 +32,9 @@ use super::group::{Group, HeldRows};
 use super::loads::Loads;
 use super::offset::Offset;
 use super::schema::Schema;
-use crate::debezium::stream::silence_error;
-use crate::server::barrier::compare;
+use crate::server::binlog::silence_error;
 use crate::server::database::Database;
+use crate::server::position::compare;
 use crate::server::reselect::Reselector;
 
 pub(super) struct Session {

@@ -15,11 +15,10 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{Connection, Error, Flavor, LogPosition, TextRow, quote_literal};
 
 use super::connect::Server;
-use crate::catalog::tables::quoted;
-use crate::debezium::snapshot::lock::{FROZEN_TIMEOUT, Locking, limit_silence};
-use crate::debezium::snapshot::view::REPEATABLE_READ;
 use crate::server::barrier::{Barrier, visible_position};
 use crate::server::database::Database;
+use crate::server::sql::{FROZEN_TIMEOUT, REPEATABLE_READ, limit_silence, quoted};
+use crate::settings::Locking;
 
 const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
 /// How long attempts without a lock are repeated.

@@ -21,10 +21,11 @@ use towpath_copy::connector::{CommitRequests, HOLD_INTERVAL, MAX_POLL, hold_find
 use super::connect::Server;
 use super::offset::Offset;
 use super::session::Session;
+use super::validation::OrderedChecks;
 use crate::catalog::backlog::Backlog;
+use crate::catalog::validation::Validation;
 use crate::keys::Class;
 use crate::settings::Settings;
-use crate::validation;
 
 pub(crate) struct OrderedTask {
     class: Class,
@@ -69,8 +70,7 @@ impl Source {
 
         Ok(Self {
             backlog: Backlog::watch(
-                Arc::clone(&settings),
-                config.clone(),
+                Validation::new(&settings, config, &OrderedChecks),
                 Arc::clone(&metrics),
                 server.clone(),
                 start,
@@ -190,7 +190,9 @@ impl SourceTask for OrderedTask {
             .insert(Source::new(self.class, context, config).await?);
         let outcome = Box::pin(source.connect()).await;
         if outcome.is_err() {
-            validation::log_findings(&source.settings, config).await;
+            Validation::new(&source.settings, config, &OrderedChecks)
+                .log_findings()
+                .await;
         }
         outcome
     }

@@ -21,11 +21,11 @@ use super::connect::Server;
 use super::scan::Scan;
 use super::schema::{Definition, Schema};
 use super::snapshot::{LOCK_FREE_TIME, precedes};
-use crate::catalog::tables::{CREATION_TIME, list_tables, lock_definition};
-use crate::debezium::snapshot::view::RELEASE_TABLES;
+use crate::catalog::tables::{CREATION_TIME, list_tables};
 use crate::keys::Class;
 use crate::server::database::Database;
 use crate::server::guard::Guard;
+use crate::server::sql::{RELEASE_TABLES, lock_definition};
 use crate::settings::Settings;
 
 /// How long a verification waits for a logged transaction to become visible. Unlike a load, a verification is not

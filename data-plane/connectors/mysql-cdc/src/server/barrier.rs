@@ -4,7 +4,6 @@
 //! Semi-synchronous replication can hold a transaction in that state for a long time. The rows of an XA transaction are
 //! even logged when it is prepared.
 
-use std::cmp::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +12,7 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{Connection, Flavor, LogPosition, TextRow, quote_literal};
 
 use super::database::Database;
+use super::position::compare;
 
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// The number of binlog events that one query lists.
@@ -118,11 +118,6 @@ impl Barrier {
         }
         Ok(false)
     }
-}
-
-/// Orders two positions of one server. The number at the end of a file's name can grow by a digit.
-pub(crate) fn compare(file: &str, position: u64, other: &LogPosition) -> Ordering {
-    (file.len(), file, position).cmp(&(other.file.len(), other.file.as_str(), other.position))
 }
 
 /// The ids of the prepared XA transactions. MySQL 8 lists them only for a user with `XA_RECOVER_ADMIN`.

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_ddl::Options;
-use towpath_mysql_wire::{Connection, Flavor, LogPosition};
+use towpath_mysql_wire::{Connection, Error, Flavor, LogPosition};
 
-use crate::debezium::offset::cascades::logs_cascades;
 use crate::keys::Class;
 use crate::settings::{ServerBehavior, Settings};
 
@@ -129,4 +128,21 @@ impl Database {
         }
         Ok(())
     }
+}
+
+/// Whether the server logs cascaded changes. MySQL 9.6 introduced the variable that is queried here, and logs them
+/// while it is off.
+pub(crate) async fn logs_cascades(connection: &mut Connection) -> Result<bool, Error> {
+    let rows = connection
+        .query("SHOW GLOBAL VARIABLES LIKE 'innodb_native_foreign_keys'")
+        .await?;
+    Ok(rows.iter().any(|row| row.text(1) == Some("OFF")))
+}
+
+/// Reads one value on a connection of its own.
+pub(crate) async fn query_once(settings: &Settings, sql: &str) -> Result<Option<String>> {
+    let mut connection = Connection::open(&settings.connection).await?;
+    let value = connection.query_value(sql).await;
+    connection.close().await;
+    Ok(value?)
 }

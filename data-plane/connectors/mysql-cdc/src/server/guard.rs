@@ -18,8 +18,8 @@ use towpath_mysql_wire::{Connection, Error, Flavor, Settings};
 use tracing::Instrument;
 
 use self::killer::{Killer, Sessions};
-use crate::catalog::tables::{is_table_missing, lock_definition};
-use crate::debezium::snapshot::lock::{LOCK_WAIT_TIMEOUT, limit_silence};
+use super::codes::{LOCK_WAIT_TIMEOUT, is_table_missing};
+use super::sql::{limit_silence, lock_definition};
 
 /// How long a scan has to close its own connections before they are killed.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
@@ -92,7 +92,7 @@ impl Guard {
         self.tables.send_modify(|tables| tables.push(table.clone()));
     }
 
-    /// Stops watching a table after [`super::view::RELEASE_TABLES`]. Does nothing on MariaDB, which still holds the
+    /// Stops watching a table after [`super::sql::RELEASE_TABLES`]. Does nothing on MariaDB, which still holds the
     /// lock after that statement.
     pub(crate) fn release(&self, table: &TableId) {
         if self.flavor == Flavor::MySql {

@@ -177,6 +177,11 @@ impl std::fmt::Display for Position {
     }
 }
 
+/// Orders two positions of one server. The number at the end of a file's name can grow by a digit.
+pub(crate) fn compare(file: &str, position: u64, other: &LogPosition) -> Ordering {
+    (file.len(), file, position).cmp(&(other.file.len(), other.file.as_str(), other.position))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

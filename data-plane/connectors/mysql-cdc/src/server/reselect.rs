@@ -15,10 +15,11 @@ use towpath_connect::Result;
 use towpath_mysql_types::TextCodec;
 use towpath_mysql_wire::{Cell, Error, Image, LogPosition, LoggedColumn, Rows, TextRow, quote_identifier};
 
-use super::barrier::{Barrier, compare, visible_position};
+use super::barrier::{Barrier, visible_position};
+use super::codes::{LOCK_WAIT_TIMEOUT, is_table_missing};
 use super::database::Database;
-use crate::catalog::tables::{is_table_missing, quoted};
-use crate::debezium::snapshot::lock::LOCK_WAIT_TIMEOUT;
+use super::position::compare;
+use super::sql::quoted;
 
 /// How long one event may hold up the stream, waiting for its commit or for a locked table.
 const WAIT_LIMIT: Duration = Duration::from_secs(2);

@@ -10,25 +10,6 @@ use crate::settings::Settings;
 /// Why the server cannot send every change after a position.
 pub(crate) struct Gap(pub(crate) String);
 
-impl Gap {
-    pub(crate) fn into_error(self, position: &Position, settings: &Settings) -> ConnectorError {
-        ConnectorError::external(format!(
-            "the server cannot send the changes after the stored position {position}: {}. Unless another server has these changes, {}",
-            self.0,
-            snapshot_advice(settings)
-        ))
-    }
-}
-
-/// The fix for changes that the binlog lacks.
-pub(crate) fn snapshot_advice(settings: &Settings) -> &'static str {
-    if settings.common.auto_backfill.is_some() {
-        "set `snapshot.mode=when_needed`; its new snapshot empties and refills each copy, which also removes deleted rows"
-    } else {
-        "set `snapshot.mode=when_needed`; its new snapshot misses the deletes, and the verdict then shows how to repair them"
-    }
-}
-
 /// The GTIDs after which a stream resumes, unless it resumes by file.
 fn resumed_gtids<'a>(position: &'a Position, settings: &Settings) -> Option<&'a GtidSet> {
     position

@@ -7,8 +7,7 @@ use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{Connection, Flavor, GtidSet, LogPosition, quote_literal};
 
-use crate::catalog::tables::CREATION_TIME;
-use crate::catalog::validation::table_id;
+use crate::catalog::tables::{CREATION_TIME, table_id};
 use crate::settings::Settings;
 
 /// The maximum number of tables to list on a server without a data dictionary. Such a server opens each listed table.

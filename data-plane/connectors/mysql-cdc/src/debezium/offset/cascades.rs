@@ -15,9 +15,9 @@ use towpath_mysql_ddl::{
 use towpath_mysql_wire::{Cell, Connection, Error, Rows, RowsKind};
 
 use crate::catalog::stale::StaleTables;
-use crate::catalog::tables::{is_table_missing, quoted};
-use crate::debezium::auto_backfill::definition;
-use crate::server::validation::privileges::is_denied;
+use crate::debezium::captured::definition;
+use crate::server::codes::{is_denied, is_table_missing};
+use crate::server::sql::quoted;
 use crate::settings::Settings;
 use crate::stored;
 
@@ -56,15 +56,6 @@ pub(crate) struct Cascades {
     /// The actions that this poll has triggered, by parent. Recording each once per poll is enough, because findings
     /// are read between polls.
     recent: BTreeMap<String, BTreeSet<Action>>,
-}
-
-/// Whether the server logs cascaded changes. MySQL 9.6 introduced the variable that is queried here, and logs them
-/// while it is off.
-pub(crate) async fn logs_cascades(connection: &mut Connection) -> Result<bool, Error> {
-    let rows = connection
-        .query("SHOW GLOBAL VARIABLES LIKE 'innodb_native_foreign_keys'")
-        .await?;
-    Ok(rows.iter().any(|row| row.text(1) == Some("OFF")))
 }
 
 /// Reads the foreign keys of those `tables` that exist and that the user may read.

@@ -1,12 +1,9 @@
-//! The known losses that the binlog's own events reveal, in Debezium's format.
+//! The known losses that the binlog's own events reveal.
 
 use towpath_connect::{Finding, OffsetMap, Result};
 
 use crate::catalog::stale::StaleTables;
-
-pub(crate) const STATEMENT_REASON: &str = "a session logged a statement instead of rows, so the binlog lacks what it \
-    changed in its database through triggers, views or functions";
-pub(crate) const STATEMENT_ADVICE: &str = "set `binlog_format=ROW` for every session";
+use crate::catalog::statements::{STATEMENT_ADVICE, STATEMENT_FIELD, STATEMENT_REASON};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Loss {
@@ -26,10 +23,10 @@ impl Loss {
     const ALL: [Self; 3] = [Self::Rollback, Self::Statement, Self::Generated];
 
     /// The offset field that lists the tables.
-    pub(crate) fn field(self) -> &'static str {
+    fn field(self) -> &'static str {
         match self {
             Self::Rollback => "towpath_rolled_back_tables",
-            Self::Statement => "towpath_statement_tables",
+            Self::Statement => STATEMENT_FIELD,
             Self::Generated => "towpath_incomplete_tables",
         }
     }

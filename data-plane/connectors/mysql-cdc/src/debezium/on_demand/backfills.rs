@@ -7,7 +7,7 @@ use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, SchemaRef};
 use towpath_mysql_ddl::Options;
 
 use super::chunks::{self, Reader};
-use crate::catalog::tables::Declared;
+use crate::debezium::live_table::Declared;
 use crate::debezium::records::Records;
 use crate::keys::Class;
 use crate::server::database::Database;

@@ -16,17 +16,16 @@ use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
 
 pub(crate) use self::by_key::describe_unlocked;
-use crate::catalog::tables::{
-    Declared, LiveTable, TABLE_DEFINITION_CHANGED, captured_tables, describe, is_table_missing,
+use crate::catalog::tables::captured_tables;
+use crate::debezium::captured::Captured;
+use crate::debezium::live_table::{Declared, LiveTable, describe};
+use crate::debezium::range_key::{RangeKey, select_all_sql};
+use crate::server::codes::{LOCK_WAIT_TIMEOUT, TABLE_DEFINITION_CHANGED, is_table_missing};
+use crate::server::database::Database;
+use crate::server::sql::{
+    FROZEN_TIMEOUT, MAX_TIMEOUT, REPEATABLE_READ, limit_lock_waits, limit_silence, limit_statements,
     lock_definition, quoted,
 };
-use crate::debezium::captured::Captured;
-use crate::debezium::range_key::{RangeKey, select_all_sql};
-use crate::debezium::snapshot::REPEATABLE_READ;
-use crate::debezium::snapshot::lock::{
-    FROZEN_TIMEOUT, LOCK_WAIT_TIMEOUT, MAX_TIMEOUT, limit_lock_waits, limit_silence, limit_statements,
-};
-use crate::server::database::Database;
 use crate::settings::Settings;
 
 /// The lock timeout. It is short, because the stream is stopped during a chunk.

@@ -12,7 +12,7 @@ use towpath_mysql_ddl::Options;
 
 use super::chunks::{Reader, describe_unlocked, locate};
 use super::{OnDemand, RETRY_DELAY};
-use crate::catalog::tables::{Declared, LiveTable};
+use crate::debezium::live_table::{Declared, LiveTable};
 use crate::debezium::records::Origin;
 use crate::debezium::stream::State;
 use crate::server::database::Database;

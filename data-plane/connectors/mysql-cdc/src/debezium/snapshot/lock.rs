@@ -8,53 +8,15 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result};
-use towpath_connector_kit::{SettingError, Values};
-use towpath_mysql_wire::{Connection, Error, Flavor, TextRow};
+use towpath_mysql_wire::{Connection, Error, TextRow};
 use tracing::{info, warn};
 
-use crate::catalog::tables::{is_table_missing, quoted};
-use crate::keys::Class;
-use crate::settings::Settings;
+use crate::server::codes::{LOCK_WAIT_TIMEOUT, is_table_missing};
+use crate::server::sql::{FROZEN_TIMEOUT, limit_lock_waits, limit_silence, quoted};
+use crate::settings::{Locking, Settings};
 
-pub(crate) const LOCK_WAIT_TIMEOUT: u16 = 1205;
-/// How long a worker may be unresponsive before the server ends its lock or its chunk, which the application may be
-/// waiting for.
-pub(crate) const FROZEN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest timeout that every platform accepts.
-pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(2_147_483);
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The value of `snapshot.locking.mode`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Locking {
-    None,
-    Minimal,
-    Extended,
-    Percona { may_lock_tables: bool },
-}
-
-impl Locking {
-    pub(crate) fn read(values: &Values<'_, Class>) -> Result<Self, SettingError> {
-        const KEY: &str = "snapshot.locking.mode";
-        Ok(match values.word(KEY).as_str() {
-            "none" => Self::None,
-            "minimal" => Self::Minimal,
-            "extended" => Self::Extended,
-            "minimal_percona" => Self::Percona {
-                may_lock_tables: true,
-            },
-            "minimal_percona_no_table_locks" => Self::Percona {
-                may_lock_tables: false,
-            },
-            _ => {
-                let known =
-                    "`minimal`, `extended`, `none`, `minimal_percona` or `minimal_percona_no_table_locks`";
-                return Err(SettingError::unknown_value(KEY, known));
-            }
-        })
-    }
-}
 
 /// What a lock blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,27 +153,6 @@ async fn lock_tables(connection: &mut Connection, settings: &Settings, tables: &
     }
 
     connection.query(&lock_all).await.map(drop).map_err(explain)
-}
-
-/// Returns the statement that limits lock waits. The server counts these timeouts in whole seconds.
-pub(crate) fn limit_lock_waits(timeout: Duration) -> String {
-    let seconds = timeout.as_secs().clamp(1, 31_536_000);
-    format!("SET SESSION lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}")
-}
-
-/// Makes the server end the session if its client sends no statement, or takes no rows, for this long.
-pub(crate) fn limit_silence(timeout: Duration) -> String {
-    let seconds = timeout.as_secs();
-    format!("SET SESSION wait_timeout = {seconds}, net_write_timeout = {seconds}")
-}
-
-pub(crate) async fn limit_statements(connection: &mut Connection, settings: &Settings) -> Result<()> {
-    let limit = settings.query_timeout.for_statements();
-    let sql = match connection.flavor() {
-        Flavor::MySql => format!("SET SESSION max_execution_time = {}", limit.as_millis()),
-        Flavor::MariaDb => format!("SET SESSION max_statement_time = {}", limit.as_secs_f64()),
-    };
-    Ok(connection.query(&sql).await.map(drop)?)
 }
 
 fn refusal(attempt: &str, privileges: &str, error: &Error) -> ConnectorError {

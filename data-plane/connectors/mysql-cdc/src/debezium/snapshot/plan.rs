@@ -10,12 +10,13 @@ use towpath_mysql_history::Renames;
 use towpath_mysql_wire::{Flavor, TextRow};
 
 use super::changed;
-use super::lock::limit_statements;
-use crate::catalog::tables::{Declared, captured_tables, describe, list_tables, quoted};
+use crate::catalog::tables::{captured_tables, list_tables};
 use crate::debezium::captured::Captured;
+use crate::debezium::live_table::{Declared, describe};
 use crate::debezium::range_key::{RangeKey, select_all_sql};
 use crate::hash::stable_hash;
 use crate::server::database::Database;
+use crate::server::sql::{limit_statements, quoted};
 
 /// The smallest table that is split among several connections.
 const MIN_SPLIT_ROWS: i64 = 2000;

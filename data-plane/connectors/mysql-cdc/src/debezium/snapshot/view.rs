@@ -10,14 +10,12 @@ use towpath_mysql_ddl::TableDef;
 use towpath_mysql_history::{Definitions, Schemas, read_tables};
 use towpath_mysql_wire::{Connection, LogPosition};
 
-use super::lock::{FROZEN_TIMEOUT, Lock, Locking, Scope, limit_lock_waits};
+use super::lock::{Lock, Scope};
 use crate::catalog::tables::{CREATION_TIME, captured_tables, list_tables};
 use crate::server::barrier::{Barrier, prepared_transactions};
 use crate::server::database::Database;
-
-pub(crate) const REPEATABLE_READ: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
-/// Releases the metadata locks of the tables that have been read, which would block DDL until the snapshot ends.
-pub(crate) const RELEASE_TABLES: &str = "ROLLBACK TO SAVEPOINT unlocked";
+use crate::server::sql::{FROZEN_TIMEOUT, REPEATABLE_READ, limit_lock_waits};
+use crate::settings::Locking;
 
 /// Connections whose transactions see everything before the stream's position.
 pub(crate) struct View {

@@ -9,19 +9,20 @@ use towpath_mysql_wire::{Body, Event, Flavor, Gtid, Rows, RowsKind, Start, Table
 use tracing::warn;
 
 use super::generated::Generated;
-use super::rollbacks::{Changed, xa_id};
+use super::rollbacks::Changed;
 use super::rows::PendingRows;
-use super::tables::{Found, table_id};
+use super::tables::Found;
 use super::transaction::{Opening, Transaction};
 use super::{State, lookups, renames, unlogged};
-use crate::catalog::statements::reached_tables;
-use crate::catalog::tables::quoted;
+use crate::catalog::statements::{is_memory_table, reached_tables};
 use crate::debezium::auto_backfill::Planner;
 use crate::debezium::captured::{Captured, versioning_problem};
 use crate::debezium::offset::losses::Loss;
 use crate::debezium::records::{Records, captured_tables};
 use crate::keys::Class;
+use crate::server::binlog::{table_id, xa_id};
 use crate::server::reselect::Commit;
+use crate::server::sql::quoted;
 use crate::settings::Settings;
 
 pub(super) struct Decoder {
@@ -384,7 +385,7 @@ impl Decoder {
         if let Some(id) = emptied_table(statement.sql, statement.session)
             && !self.skips_rows
             && self.settings.captures(&id)
-            && lookups::is_memory_table(&self.settings, &id).await?
+            && is_memory_table(&self.settings, &id).await?
         {
             let sql = &format!("TRUNCATE TABLE {}", quoted(&id));
             return self.define(&Statement { sql, ..*statement }, state, batch).await;

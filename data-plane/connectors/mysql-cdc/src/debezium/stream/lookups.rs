@@ -6,14 +6,8 @@ use towpath_connect::Result;
 use towpath_mysql_ddl::{Catalog, Session, mentioned_tables};
 use towpath_mysql_wire::{Connection, quote_literal};
 
+use crate::server::database::query_once;
 use crate::settings::Settings;
-
-async fn query_once(settings: &Settings, sql: &str) -> Result<Option<String>> {
-    let mut connection = Connection::open(&settings.connection).await?;
-    let value = connection.query_value(sql).await;
-    connection.close().await;
-    Ok(value?)
-}
 
 /// The character set of the database of a statement's captured table, if the catalog lacks it. That happens if the database
 /// was not captured or not visible at the time of the snapshot.
@@ -33,15 +27,6 @@ pub(super) async fn missing_charset(
         quote_literal(&id.namespace)
     );
     query_once(settings, &sql).await
-}
-
-pub(crate) async fn is_memory_table(settings: &Settings, id: &TableId) -> Result<bool> {
-    let sql = format!(
-        "SELECT engine FROM information_schema.tables WHERE table_schema = {} AND table_name = {}",
-        quote_literal(&id.namespace),
-        quote_literal(&id.name)
-    );
-    Ok(query_once(settings, &sql).await?.as_deref() == Some("MEMORY"))
 }
 
 /// For each column of a MariaDB table, whether it is generated, or `None` if the server does not show it.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use towpath_mysql_wire::TableMap;
 
-use super::tables::table_id;
 use crate::debezium::offset::prepared::Prepared;
+use crate::server::binlog::{savepoint_name, table_id, xa_id};
 use crate::settings::Settings;
 
 /// The tables that the current transaction has changed.
@@ -21,19 +21,6 @@ pub(super) struct Changed {
     savepoints: HashMap<String, usize>,
     /// The id in the last `XA END`.
     xa_id: String,
-}
-
-/// The id in an `XA` statement, which the server always logs in the same notation.
-pub(crate) fn xa_id(sql: &str) -> &str {
-    sql.split_whitespace().nth(2).unwrap_or_default()
-}
-
-/// The name in a statement, which the server always logs as `SAVEPOINT name` or `ROLLBACK TO name`.
-pub(crate) fn savepoint_name(sql: &str) -> Option<String> {
-    let name = sql
-        .strip_prefix("SAVEPOINT ")
-        .or_else(|| sql.strip_prefix("ROLLBACK TO "));
-    name.map(str::to_ascii_lowercase)
 }
 
 impl Changed {

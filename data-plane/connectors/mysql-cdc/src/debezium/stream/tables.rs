@@ -14,6 +14,7 @@ use towpath_mysql_wire::{Connection, Flavor, TableMap};
 
 use super::lookups;
 use crate::debezium::captured::Captured;
+use crate::server::binlog::table_id;
 use crate::settings::Settings;
 
 /// The maximum number of table maps that are remembered. The server assigns a new id whenever it reopens a table.
@@ -223,13 +224,6 @@ impl Tables {
             _ if self.abandoned.contains(&id) => Found::Skipped,
             _ => Found::Unknown(id),
         })
-    }
-}
-
-pub(crate) fn table_id(map: &TableMap) -> TableId {
-    TableId {
-        namespace: map.database.clone(),
-        name: map.table.clone(),
     }
 }
 

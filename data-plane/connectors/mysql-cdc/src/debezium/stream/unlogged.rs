@@ -5,7 +5,7 @@ use std::slice;
 use towpath_cdc::{Batch, TableId};
 use towpath_mysql_ddl::{Catalog, Known, Session, TableDef, Unlogged};
 
-use crate::debezium::auto_backfill::has_column;
+use crate::debezium::captured::has_column;
 use crate::debezium::records::Records;
 use crate::settings::Settings;
 

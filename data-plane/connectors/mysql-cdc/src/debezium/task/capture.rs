@@ -22,6 +22,7 @@ use towpath_mysql_history::{Renames, SchemaChange, Schemas, Scope};
 use towpath_mysql_wire::{Connection, LogPosition, ORIGINAL_TIME_ZONE, Start};
 use tracing::warn;
 
+use self::gaps::gap_error;
 use self::recovery::Recovery;
 use crate::catalog::restores::Restores;
 use crate::debezium::captured::Captured;
@@ -315,7 +316,7 @@ impl Capture {
             self.phase = Phase::Finished;
         } else if let Err(gap) = self.start_stream(&mut database).await? {
             if !mode.recovers {
-                return Err(gap.into_error(&self.records.position, &self.settings));
+                return Err(gap_error(&gap, &self.records.position, &self.settings));
             }
             self.start_over(&gap.0, (mode.when != SnapshotWhen::Never).then(Progress::default));
             self.records.common.notifier.snapshot("STARTED");

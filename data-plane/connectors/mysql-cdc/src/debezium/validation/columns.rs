@@ -4,55 +4,53 @@ use towpath_cdc::TableId;
 use towpath_cdc::validation::MAX_LISTED;
 use towpath_connect::{Finding, FindingKind, Schema, Severity, Type};
 
-use crate::catalog::tables::{LiveTable, describe};
-use crate::catalog::validation::expressions;
+use super::ddl_options;
+use crate::catalog::validation::tables::expressions;
 use crate::debezium::captured::{Captured, add_key_advice};
-use crate::validation::{Checker, USER};
+use crate::debezium::live_table::{LiveTable, describe};
+use crate::server::validation::{Checker, USER};
 
 const KEY_COLUMNS: &str = "message.key.columns";
 
-impl Checker<'_> {
-    pub(crate) async fn check_customized(&mut self, ids: &[TableId]) {
-        let settings = self.settings;
-        let options = self.ddl_options();
-        let mut tables = Vec::new();
-        let mut shared_keys = Vec::new();
-        let mut failure = None;
-        for id in ids {
-            let live = match describe(self.connection, &options, std::slice::from_ref(id)).await {
-                Ok(mut live) => live.pop(),
-                Err(error) => {
-                    failure.get_or_insert_with(|| {
-                        format!("the masks and the key of {id} could not be checked: {error}")
-                    });
-                    None
-                }
-            };
-            let Some(live) = live else { continue };
-
-            // A table that gives no records is reported elsewhere. The schema of `source` does not matter here.
-            let Ok(captured) =
-                Captured::new(live.definition.clone(), settings, &Schema::optional(Type::String))
-            else {
-                continue;
-            };
-
-            // Report shared keys only for copies, because other consumers may use a key only for partitioning.
-            if settings.backfills_automatically(id) {
-                shared_keys.extend(shared_key(&captured, &live));
+pub(super) async fn check_customized(checker: &mut Checker<'_>, ids: &[TableId]) {
+    let settings = checker.settings;
+    let options = ddl_options(settings);
+    let mut tables = Vec::new();
+    let mut shared_keys = Vec::new();
+    let mut failure = None;
+    for id in ids {
+        let live = match describe(checker.connection, &options, std::slice::from_ref(id)).await {
+            Ok(mut live) => live.pop(),
+            Err(error) => {
+                failure.get_or_insert_with(|| {
+                    format!("the masks and the key of {id} could not be checked: {error}")
+                });
+                None
             }
-            tables.push(captured.table);
-        }
+        };
+        let Some(live) = live else { continue };
 
-        expressions(settings, self.config).check_masks(&settings.common, &tables, self.findings);
-        if let Some(message) = failure {
-            self.findings.warning(USER, message);
+        // A table that gives no records is reported elsewhere. The schema of `source` does not matter here.
+        let Ok(captured) = Captured::new(live.definition.clone(), settings, &Schema::optional(Type::String))
+        else {
+            continue;
+        };
+
+        // Report shared keys only for copies, because other consumers may use a key only for partitioning.
+        if settings.backfills_automatically(id) {
+            shared_keys.extend(shared_key(&captured, &live));
         }
-        for message in shared_keys.into_iter().take(MAX_LISTED) {
-            let finding = Finding::new(FindingKind::Setting, Severity::Degraded, &message, "");
-            self.findings.running_only(finding.with_key(KEY_COLUMNS));
-            self.findings.error(KEY_COLUMNS, message);
-        }
+        tables.push(captured.table);
+    }
+
+    expressions(settings, checker.config).check_masks(&settings.common, &tables, checker.findings);
+    if let Some(message) = failure {
+        checker.findings.warning(USER, message);
+    }
+    for message in shared_keys.into_iter().take(MAX_LISTED) {
+        let finding = Finding::new(FindingKind::Setting, Severity::Degraded, &message, "");
+        checker.findings.running_only(finding.with_key(KEY_COLUMNS));
+        checker.findings.error(KEY_COLUMNS, message);
     }
 }
 

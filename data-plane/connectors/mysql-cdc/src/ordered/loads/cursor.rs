@@ -10,9 +10,8 @@ use towpath_copy::messages::Problem;
 use towpath_mysql_types::TextCodec;
 use towpath_mysql_wire::{Connection, quote_identifier};
 
-use crate::catalog::tables::quoted;
-use crate::debezium::range_key::range_condition;
 use crate::ordered::schema::Definition;
+use crate::server::sql::{quoted, range_condition};
 
 /// About how many rows a query with a row condition examines. The limit lets a scan pause even if no row matches.
 const RANGE_ROWS: u32 = 20_000;

@@ -14,14 +14,14 @@ use towpath_copy::messages::Problem;
 use towpath_mysql_wire::{Connection, Error, LogPosition, quote_identifier};
 
 use super::cursor::Cursor;
-use crate::debezium::snapshot::lock::{LOCK_WAIT_TIMEOUT, Locking};
 use crate::ordered::connect::Server;
 use crate::ordered::scan::Scan;
 use crate::ordered::schema::Definition;
 use crate::ordered::snapshot::{COMMIT_TIMEOUT, lock};
+use crate::server::codes::{LOCK_WAIT_TIMEOUT, is_denied};
 use crate::server::database::Database;
 use crate::server::guard::Guard;
-use crate::server::validation::privileges::is_denied;
+use crate::settings::Locking;
 
 const ALLOW_LOCKS: &str = "wait for a pause in its writes, or set `snapshot.locking.mode=extended`, whose brief locks can \
     make transactions of the application fail with a deadlock";

@@ -12,8 +12,8 @@ use super::state::{Entry, Flaw};
 use super::statements::shadowed;
 use super::tables::Tables;
 use super::{Definition, Reload};
-use crate::catalog::tables::quoted;
 use crate::hash::stable_hash;
+use crate::server::sql::quoted;
 
 /// IDs have at most this many bits, so that they are exact in JSON.
 const ID_BITS: u32 = 48;

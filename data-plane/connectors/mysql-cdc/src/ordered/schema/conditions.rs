@@ -14,7 +14,7 @@ use super::state::Entry;
 use super::surveys::{CatalogSnapshot, Shown};
 use super::tables::Tables;
 use super::{Definition, Reload};
-use crate::catalog::tables::quoted;
+use crate::server::sql::quoted;
 
 /// The collation families without the rules of a language, besides `uca1400_ai_ci` and its variants.
 const NEUTRAL_FAMILIES: [&str; 9] = [

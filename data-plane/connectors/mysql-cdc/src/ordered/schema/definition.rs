@@ -14,8 +14,8 @@ use towpath_mysql_wire::{TextRow, quote_identifier};
 use super::Reload;
 use super::hiding::Treated;
 use super::state::Entry;
-use crate::catalog::tables::quoted;
 use crate::hash::stable_hash;
+use crate::server::sql::quoted;
 
 /// The `hidden_by` of a column that the filters exclude.
 pub(super) const EXCLUDED: u64 = 1;

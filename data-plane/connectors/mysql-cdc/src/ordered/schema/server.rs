@@ -12,9 +12,9 @@ use towpath_mysql_wire::{Connection, Error, Flavor, TextRow, quote_identifier};
 use super::state::Flaw;
 use super::statements::shadowed;
 use super::surveys::{CatalogSnapshot, Shown};
-use crate::catalog::tables::{is_table_missing, quoted};
-use crate::debezium::offset::cascades::logs_cascades;
-use crate::server::validation::privileges::{is_denied, quote_account};
+use crate::server::codes::{is_denied, is_table_missing};
+use crate::server::database::logs_cascades;
+use crate::server::sql::{quote_account, quoted};
 use crate::settings::Settings;
 
 /// A lock wait timeout, a deadlock, and concurrent DDL.

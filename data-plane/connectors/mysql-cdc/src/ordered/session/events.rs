@@ -15,13 +15,12 @@ use towpath_mysql_ddl::{
 use towpath_mysql_wire::{Body, Event, Rows, RowsKind, charset_of_collation};
 
 use super::{Session, has_read};
-use crate::catalog::statements::reached_tables;
-use crate::debezium::offset::losses::STATEMENT_ADVICE;
-use crate::debezium::stream::rollbacks::xa_id;
+use crate::catalog::statements::{STATEMENT_ADVICE, reached_tables};
 use crate::keys::Class;
 use crate::ordered::group::{Group, HeldRows, MAX_XA_BYTES};
 use crate::ordered::schema::{Mapped, Reload};
 use crate::ordered::snapshot::place;
+use crate::server::binlog::xa_id;
 use crate::server::reselect::compute::ComputeError;
 use crate::server::reselect::{Commit, ReselectError, Reselected, Reselector};
 

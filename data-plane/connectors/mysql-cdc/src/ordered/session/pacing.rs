@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep_until};
 use towpath_copy::connector::ReadPause;
 use towpath_copy::source::Writer;
 
-use crate::debezium::stream::READ_PAUSE;
+use crate::server::binlog::READ_PAUSE;
 
 /// Decides when the socket may be read again, and measures the *silence*: how long the task has waited without
 /// receiving anything. Every read resets the silence. Only time spent waiting for the server counts, not the time

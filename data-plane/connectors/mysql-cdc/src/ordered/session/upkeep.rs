@@ -14,7 +14,7 @@ use towpath_copy::messages::Catalog;
 
 use super::{Session, has_read};
 use crate::catalog::stale::StaleTables;
-use crate::debezium::offset::losses::{STATEMENT_ADVICE, STATEMENT_REASON};
+use crate::catalog::statements::{STATEMENT_ADVICE, STATEMENT_REASON};
 use crate::ordered::checks::{Check, server_time};
 use crate::ordered::schema::Reload;
 use crate::server::start::unread;

@@ -6,30 +6,29 @@ use towpath_copy::keys::WHERE;
 use towpath_mysql_wire::{Error, Flavor};
 
 use crate::ordered::schema::Schema;
-use crate::validation::{Checker, text};
+use crate::server::sql::text;
+use crate::server::validation::Checker;
 
-impl Checker<'_> {
-    pub(crate) async fn probe_conditions(&mut self, schema: &Schema) -> Result<(), Error> {
-        let deadline = Instant::now() + PROBES_DEADLINE;
-        for definition in schema.definitions() {
-            for probe in definition.condition_probes() {
-                if Instant::now() >= deadline {
-                    return Ok(());
-                }
+pub(super) async fn probe_conditions(checker: &mut Checker<'_>, schema: &Schema) -> Result<(), Error> {
+    let deadline = Instant::now() + PROBES_DEADLINE;
+    for definition in schema.definitions() {
+        for probe in definition.condition_probes() {
+            if Instant::now() >= deadline {
+                return Ok(());
+            }
 
-                let sql = with_timeout(&probe.sql, self.connection.flavor());
-                let rows = match self.connection.query(&sql).await {
-                    Err(error) if error.code().is_some() => continue,
-                    outcome => outcome?,
-                };
-                if let Some(row) = rows.first() {
-                    let warning = probe.warning(&definition.name.to_string(), text(row, 0));
-                    self.findings.validation_only(WHERE, warning);
-                }
+            let sql = with_timeout(&probe.sql, checker.connection.flavor());
+            let rows = match checker.connection.query(&sql).await {
+                Err(error) if error.code().is_some() => continue,
+                outcome => outcome?,
+            };
+            if let Some(row) = rows.first() {
+                let warning = probe.warning(&definition.name.to_string(), text(row, 0));
+                checker.findings.validation_only(WHERE, warning);
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 fn with_timeout(select: &str, flavor: Flavor) -> String {

@@ -10,7 +10,7 @@ use towpath_cdc::TableId;
 use towpath_mysql_wire::{Connection, Error, Settings, quote_literal};
 
 use super::lock_definitions;
-use crate::debezium::snapshot::lock::{MAX_TIMEOUT, limit_silence};
+use crate::server::sql::{MAX_TIMEOUT, limit_silence};
 
 /// How long the lease lasts after the worker stops responding. The first probe takes another second to find a waiting
 /// session.

@@ -15,7 +15,7 @@ use towpath_mysql_wire::{
 };
 
 use super::{ReselectError, Reselected, Reselector, WAIT_LIMIT};
-use crate::catalog::tables::quoted;
+use crate::server::sql::quoted;
 
 /// Accepts every stored value, and selects the syntax in which expressions are printed and blocks are written.
 const SQL_MODE: &str = "SET sql_mode = 'ALLOW_INVALID_DATES'";

@@ -2,9 +2,10 @@
 
 use towpath_mysql_wire::Error;
 
-use super::privileges::{Account, is_denied};
+use super::privileges::Account;
 use super::variables::Server;
-use crate::validation::{Checker, HOSTNAME};
+use super::{Checker, HOSTNAME};
+use crate::server::codes::is_denied;
 
 /// A shorter retention of the binlog, in seconds, gives a warning.
 const MIN_RETENTION: f64 = 86_400.0;

@@ -4,8 +4,9 @@
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_mysql_wire::{Connection, Error, Flavor};
 
-use super::privileges::is_denied;
-use crate::validation::{HOSTNAME, text};
+use super::HOSTNAME;
+use crate::server::codes::is_denied;
+use crate::server::sql::text;
 
 /// A replica that is this far behind its primary is degraded.
 const MAX_DELAY_SECONDS: u64 = 60;

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use towpath_cdc::TableId;
 use towpath_cdc::validation::listed;
 use towpath_connect::{Finding, FindingKind, Severity};
-use towpath_mysql_wire::{Connection, Error, Flavor, ORIGINAL_TIME_ZONE};
+use towpath_mysql_wire::{Connection, Error, Flavor};
 
 use super::hosting::Hosting;
 use super::privileges::Account;
-use crate::validation::{Checker, HOSTNAME, text};
+use super::{Checker, HOSTNAME};
+use crate::server::sql::text;
 
 const SERVER_ID: &str = "database.server.id";
 
@@ -82,26 +83,6 @@ impl Checker<'_> {
                 hosting.advice(name, "ON")
             );
             self.findings.warning("include.query", message);
-        }
-        Ok(())
-    }
-
-    /// Warns that custom snapshot statements run in UTC, if the server has another time zone in winter or in summer.
-    pub(crate) async fn check_time_zone(&mut self) -> Result<(), Error> {
-        if self.settings.common.snapshot.overrides.is_empty() {
-            return Ok(());
-        }
-        let differs = |time| format!("CONVERT_TZ('{time}', '+00:00', {ORIGINAL_TIME_ZONE}) != '{time}'");
-        let sql = format!(
-            "SELECT {} OR {}",
-            differs("2020-01-01 00:00:00"),
-            differs("2020-07-01 00:00:00")
-        );
-        if self.connection.query_value(&sql).await?.as_deref() == Some("1") {
-            let message = "the statements run in UTC, not in the server's time zone as in Debezium; write `TIMESTAMP` \
-                           literals in UTC, and convert `NOW()` with `CONVERT_TZ` before you compare it with a `DATETIME`";
-            self.findings
-                .warning("snapshot.select.statement.overrides", message.to_owned());
         }
         Ok(())
     }

@@ -14,11 +14,12 @@ use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Connection, TextRow, quote_identifier};
 
 use super::{ReadError, Reader, begin, query_chunk};
-use crate::catalog::tables::{Declared, LiveTable, describe, is_table_missing, lock_definition};
 use crate::debezium::captured::Captured;
+use crate::debezium::live_table::{Declared, LiveTable, describe};
 use crate::debezium::range_key::{RangeKey, from_text, select_all_sql, to_text};
-use crate::debezium::snapshot::lock::LOCK_WAIT_TIMEOUT;
+use crate::server::codes::{LOCK_WAIT_TIMEOUT, is_table_missing};
 use crate::server::database::Database;
+use crate::server::sql::lock_definition;
 use crate::settings::Settings;
 
 /// The error codes for a literal that is not a valid value of its column, or that the column's character set cannot

@@ -7,7 +7,7 @@ use towpath_cdc::SnapshotWhen;
 use towpath_cdc::auto_backfill::incomplete_copy;
 use towpath_cdc::snapshot::Progress;
 use towpath_cdc::validation::limit_start_checks;
-use towpath_connect::{Finding, Result};
+use towpath_connect::{ConnectorError, Finding, Result};
 use towpath_mysql_ddl::{Known, TableDef};
 use towpath_mysql_history::{Writers, read_tables};
 use tracing::warn;
@@ -16,7 +16,9 @@ use super::{Capture, Pending, Phase};
 use crate::catalog::restores::Listing;
 use crate::debezium::on_demand::connect;
 use crate::server::database::Database;
-use crate::server::start::{snapshot_advice, unread};
+use crate::server::position::Position;
+use crate::server::start::{Gap, unread};
+use crate::settings::Settings;
 
 impl Capture {
     /// Gives up the position. `snapshot` is `None` if the new snapshot reads no rows.
@@ -190,5 +192,22 @@ impl Capture {
                 snapshot_advice(&self.settings)
             ),
         ))
+    }
+}
+
+pub(super) fn gap_error(gap: &Gap, position: &Position, settings: &Settings) -> ConnectorError {
+    ConnectorError::external(format!(
+        "the server cannot send the changes after the stored position {position}: {}. Unless another server has these changes, {}",
+        gap.0,
+        snapshot_advice(settings)
+    ))
+}
+
+/// The fix for changes that the binlog lacks.
+fn snapshot_advice(settings: &Settings) -> &'static str {
+    if settings.common.auto_backfill.is_some() {
+        "set `snapshot.mode=when_needed`; its new snapshot empties and refills each copy, which also removes deleted rows"
+    } else {
+        "set `snapshot.mode=when_needed`; its new snapshot misses the deletes, and the verdict then shows how to repair them"
     }
 }

@@ -13,8 +13,8 @@ use tracing::info;
 
 use super::{Capture, Pending, Phase};
 use crate::catalog::restores::{Restores, ServerTime};
-use crate::catalog::tables::Declared;
 use crate::debezium::auto_backfill::Planner;
+use crate::debezium::live_table::Declared;
 use crate::debezium::records::Origin;
 use crate::debezium::snapshot::{Output, Snapshot, View, changed};
 use crate::debezium::stream::Stream;
