@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::client::Client;
-use crate::errors::RequestError;
+use crate::errors::{EMPTIED, MISSING_ROW, RequestError, STORAGE_LOST};
 use crate::sql::{identifier, list, literal};
-use crate::storage::{Storage, view_comment_prefix};
+use crate::storage::{Dependent, Storage, view_comment_prefix};
 
 #[derive(Default)]
 pub(crate) struct Catalog {
@@ -33,14 +33,6 @@ pub(crate) struct Object {
     pub(crate) rows: Option<u64>,
     /// The database and name of each materialized view that reads the inserts.
     pub(crate) dependents: Vec<(String, String)>,
-}
-
-/// A user's materialized view on a storage.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Dependent {
-    pub(crate) name: String,
-    /// The view's UUID, which changes when it is recreated. `None` if the sink's user may not see the view.
-    uuid: Option<String>,
 }
 
 /// The type of each column, by table and column name.
@@ -161,4 +153,25 @@ impl Columns {
     pub(crate) fn type_of(&self, table: &str, column: &str) -> Option<&String> {
         self.0.get(table)?.get(column)
     }
+}
+
+/// Returns the reason why a committed storage no longer has its rows, if it has lost them.
+pub(crate) fn loss(storage: &Storage, catalog: &Catalog) -> Option<&'static str> {
+    match catalog.find(storage) {
+        Some(_) if storage.lacks_rows => Some(MISSING_ROW),
+        Some(table) => (storage.has_rows && table.rows == Some(0)).then_some(EMPTIED),
+        None => Some(STORAGE_LOST),
+    }
+}
+
+/// Returns the reason why a storage cannot take inserts as described, if any. Columns that a user has added are
+/// allowed.
+pub(crate) fn damage(storage: &Storage, catalog: &Catalog, columns: &Columns) -> Option<&'static str> {
+    if catalog.find(storage).is_none() {
+        return Some(STORAGE_LOST);
+    }
+    let mut fields = storage.fields.iter();
+    fields
+        .any(|field| columns.type_of(&storage.table, &field.name) != Some(&field.data_type.to_string()))
+        .then_some("its columns were changed in the target")
 }

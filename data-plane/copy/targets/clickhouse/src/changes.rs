@@ -1,7 +1,8 @@
 //! Turns changes into inserts. All changes of a table in one `Write` become one insert, so that readers see
 //! them together.
 
-mod bounds;
+pub(crate) mod bounds;
+pub(crate) mod positions;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,191 +12,201 @@ use foldhash::{HashMap, HashSet};
 use towpath_copy::cells::{self, Cell, Cells};
 use towpath_copy::sink::{Mark, Place, RowSet, TableFault};
 
+use self::positions::{find_vacated, tombstones_sql};
 use crate::client::{Client, Request};
 use crate::errors::{ForTable, MISSING_ROW, Result, diverged};
-use crate::history;
+use crate::history::{Histories, undo_kept_appends};
 use crate::lookup::find_keyless_rows;
-use crate::session::Session;
-use crate::storage::Storage;
+use crate::state::State;
+use crate::storage::{Storage, history};
+use crate::tables::Tables;
+use crate::tables::widening::make_room;
+use crate::writer::Writer;
 use crate::writer::inserts::{Change, Insert, Origin, encode_row};
 
-impl Session {
-    pub(crate) async fn write(&mut self, sets: &[RowSet]) -> Result<()> {
-        let mut tables = BTreeMap::<Mark, Vec<&RowSet>>::new();
-        for set in sets {
-            let earlier = tables.entry(set.place.mark()).or_default();
-            if set.truncates {
-                let earlier = std::mem::take(earlier);
-                if history::is_kept(&set.place) {
-                    self.write_tables(Vec::from_iter((!earlier.is_empty()).then_some(earlier)))
-                        .await?;
-                    self.keep_rows_where(&set.place, "true").await?;
-                }
-                self.create(&set.place).await?;
+pub(crate) async fn write(
+    writer: &mut Writer,
+    histories: &mut Histories,
+    tables: &mut Tables,
+    sets: &[RowSet],
+) -> Result<()> {
+    let mut by_table = BTreeMap::<Mark, Vec<&RowSet>>::new();
+    for set in sets {
+        let earlier = by_table.entry(set.place.mark()).or_default();
+        if set.truncates {
+            let earlier = std::mem::take(earlier);
+            if history::is_kept(&set.place) {
+                write_tables(
+                    writer,
+                    histories,
+                    Vec::from_iter((!earlier.is_empty()).then_some(earlier)),
+                )
+                .await?;
+                histories.keep_rows_where(writer, &set.place, "true").await?;
             }
-
-            let mut rows: Vec<_> = set.inserts.iter().chain(&set.updates).collect();
-            rows.extend(set.moves.iter().map(|moved| &moved.row));
-            self.make_room(&set.place, &rows).await?;
-            earlier.push(set);
+            tables.create(&mut writer.state, &set.place).await?;
         }
-        self.write_tables(tables.into_values().collect()).await
+
+        let mut rows: Vec<_> = set.inserts.iter().chain(&set.updates).collect();
+        rows.extend(set.moves.iter().map(|moved| &moved.row));
+        make_room(writer, &set.place, &rows).await?;
+        earlier.push(set);
+    }
+    write_tables(writer, histories, by_table.into_values().collect()).await
+}
+
+async fn write_tables(
+    writer: &mut Writer,
+    histories: &mut Histories,
+    tables: Vec<Vec<&RowSet>>,
+) -> Result<()> {
+    // Write the tables that need a mark last, so that a fault in another table does not force them to reload.
+    let (mut repeatable, others): (Vec<_>, Vec<_>) = tables.into_iter().partition(|sets| {
+        sets.iter()
+            .all(|set| !set.place.definition.key.is_empty() && set.moves.is_empty())
+    });
+    // Tables with a TTL come first, because an update of an expired row fails, and a table with partitions can still
+    // need a mark.
+    repeatable.sort_by_key(|sets| {
+        let storage = writer.state.storage(sets[0].place.mark());
+        storage.is_none_or(|storage| storage.layout.expiry.is_none())
+    });
+    for sets in repeatable {
+        write_keyed(writer, histories, &sets).await?;
     }
 
-    async fn write_tables(&mut self, tables: Vec<Vec<&RowSet>>) -> Result<()> {
-        // Write the tables that need a mark last, so that a fault in another table does not force them to reload.
-        let (mut repeatable, others): (Vec<_>, Vec<_>) = tables.into_iter().partition(|sets| {
-            sets.iter()
-                .all(|set| !set.place.definition.key.is_empty() && set.moves.is_empty())
-        });
-        // Tables with a TTL come first, because an update of an expired row fails, and a table with partitions can still
-        // need a mark.
-        repeatable.sort_by_key(|sets| {
-            let storage = self.state.storage(sets[0].place.mark());
-            storage.is_none_or(|storage| storage.layout.expiry.is_none())
-        });
-        for sets in repeatable {
-            self.write_keyed(&sets).await?;
-        }
+    // Added rows can be undone, because their numbers are known.
+    let is_append = |set: &&RowSet| set.place.definition.key.is_empty() && set.deletes.is_empty();
+    let (appends, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|sets| sets.iter().all(is_append));
+    let places: Vec<_> = appends.iter().map(|sets| &sets[0].place).collect();
+    let rows: usize = appends.iter().flatten().map(|set| set.inserts.len()).sum();
+    // Each row takes a version as its number, and each insert takes one more.
+    writer.mark_appends(places, (rows + appends.len()) as u64).await?;
+    for sets in appends {
+        write_keyless(writer, histories, &sets).await?;
+    }
 
-        // Added rows can be undone, because their numbers are known.
-        let is_append = |set: &&RowSet| set.place.definition.key.is_empty() && set.deletes.is_empty();
-        let (appends, others): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(|sets| sets.iter().all(is_append));
-        self.mark_appends(&appends).await?;
-        for sets in appends {
-            self.write_keyless(&sets).await?;
+    let places: Vec<_> = others.iter().map(|sets| &sets[0].place).collect();
+    writer.mark(places).await?;
+    for sets in others {
+        if sets[0].place.definition.key.is_empty() {
+            write_keyless(writer, histories, &sets).await?;
+        } else {
+            write_keyed(writer, histories, &sets).await?;
         }
+    }
+    Ok(())
+}
 
-        let places: Vec<_> = others.iter().map(|sets| &sets[0].place).collect();
-        self.mark(places).await?;
-        for sets in others {
-            if sets[0].place.definition.key.is_empty() {
-                self.write_keyless(&sets).await?;
-            } else {
-                self.write_keyed(&sets).await?;
+/// Deletes the keyless rows that an abandoned transaction may have added, and clears their tables' marks.
+pub(crate) async fn undo_appends(state: &mut State) -> Result<()> {
+    for (mark, ranges) in state.take_appends() {
+        let Some(storage) = state.storage(mark).cloned() else {
+            continue;
+        };
+        undo_kept_appends(state, &storage, &ranges).await?;
+        let rows = appended_rows(&state.client, &storage, &ranges);
+        let statement = tombstones_sql(state, &storage, &rows);
+        // End the abandoned insert first, because a row with a layout can be deleted only after it has arrived.
+        let request = Request::from(statement).exclusive(&storage.uuid);
+
+        // If the server refuses, the mark stays, and the table is reloaded.
+        if state.client.attempt(request).await?.is_none() {
+            state.unmark(mark);
+        }
+    }
+    Ok(())
+}
+
+async fn write_keyed(writer: &mut Writer, histories: &mut Histories, sets: &[&RowSet]) -> Result<()> {
+    let place = &sets[0].place;
+    let storage = writer.state.require_storage(place)?;
+    let mut net = NetChanges::new(place, &storage);
+    for set in sets {
+        net.add(set)?;
+    }
+
+    histories
+        .keep_rows(
+            &mut writer.state,
+            place,
+            &storage,
+            &net.deleted.unwrap_or_default(),
+            &[],
+        )
+        .await?;
+    let vacated = find_vacated(writer, place, &storage, &net.by_key).await?;
+    let insert = Insert::from_changes(&mut writer.state, place, &storage, &net.by_key, &vacated)?;
+    writer.start(insert).await
+}
+
+/// Reports a missing row as a fault. If another table is marked, defers the report to the next inspection, because
+/// a fault now would also reload that table.
+fn report_missing_row(state: &mut State, place: &Place) -> Result<()> {
+    if state.marks().all(|mark| mark == place.mark()) {
+        return Err(diverged(place, MISSING_ROW).into());
+    }
+    state.update(place.mark(), |storage| storage.lacks_rows = true);
+    Ok(())
+}
+
+async fn write_keyless(writer: &mut Writer, histories: &mut Histories, sets: &[&RowSet]) -> Result<()> {
+    let place = &sets[0].place;
+    let storage = writer.state.require_storage(place)?;
+
+    let mut deleted = HashMap::<&Bytes, u64>::default();
+    for deletion in sets.iter().flat_map(|set| &set.deletes) {
+        *deleted.entry(&deletion.key).or_default() += deletion.count;
+    }
+
+    let mut insert = Insert::new(&mut writer.state, place, &storage).undoable();
+    // The deleted rows, starting with those that these sets also insert.
+    let mut lost = Vec::new();
+    for row in sets.iter().flat_map(|set| &set.inserts) {
+        match deleted.get_mut(row) {
+            Some(count @ 1..) => {
+                *count -= 1;
+                lost.push((writer.state.next_version(), row));
             }
+            _ => insert.push_row(&mut Cells::new(row), &mut writer.state)?,
         }
-        Ok(())
     }
 
-    async fn mark_appends(&mut self, tables: &[Vec<&RowSet>]) -> Result<()> {
-        let mut marks: Vec<_> = tables.iter().map(|sets| sets[0].place.mark()).collect();
-        marks.retain(|mark| self.state.needs_mark(*mark));
-        if marks.is_empty() {
-            return Ok(());
-        }
-
-        // Each row takes a version as its number, and each insert takes one more.
-        let rows: usize = tables.iter().flatten().map(|set| set.inserts.len()).sum();
-        self.flush().await?;
-        self.state
-            .mark_appends(&marks, (rows + tables.len()) as u64)
-            .await
-    }
-
-    /// Deletes the keyless rows that an abandoned transaction may have added, and clears their tables' marks.
-    pub(crate) async fn undo_appends(&mut self) -> Result<()> {
-        for (mark, ranges) in self.state.take_appends() {
-            let Some(storage) = self.state.storage(mark).cloned() else {
-                continue;
-            };
-            self.undo_kept_appends(&storage, &ranges).await?;
-            let statement = self.tombstones_sql(&storage, &appended_rows(&self.client, &storage, &ranges));
-            // End the abandoned insert first, because a row with a layout can be deleted only after it has arrived.
-            let request = Request::from(statement).exclusive(&storage.uuid);
-
-            // If the server refuses, the mark stays, and the table is reloaded.
-            if self.client.attempt(request).await?.is_none() {
-                self.state.unmark(mark);
-            }
-        }
-        Ok(())
-    }
-
-    async fn write_keyed(&mut self, sets: &[&RowSet]) -> Result<()> {
-        let place = &sets[0].place;
-        let storage = self.storage(place)?;
-        let mut net = NetChanges::new(place, &storage);
-        for set in sets {
-            net.add(set)?;
-        }
-
-        self.keep_rows(place, &storage, &net.deleted.unwrap_or_default(), &[])
-            .await?;
-        let vacated = self.find_vacated(place, &storage, &net.by_key).await?;
-        Insert::from_changes(self, place, &storage, &net.by_key, &vacated)?
-            .start(self)
-            .await
-    }
-
-    /// Reports a missing row as a fault. If another table is marked, defers the report to the next inspection, because
-    /// a fault now would also reload that table.
-    fn report_missing_row(&mut self, place: &Place) -> Result<()> {
-        if self.state.marks().all(|mark| mark == place.mark()) {
-            return Err(diverged(place, MISSING_ROW).into());
-        }
-        self.state
-            .update(place.mark(), |storage| storage.lacks_rows = true);
-        Ok(())
-    }
-
-    async fn write_keyless(&mut self, sets: &[&RowSet]) -> Result<()> {
-        let place = &sets[0].place;
-        let storage = self.storage(place)?;
-
-        let mut deleted = HashMap::<&Bytes, u64>::default();
-        for deletion in sets.iter().flat_map(|set| &set.deletes) {
-            *deleted.entry(&deletion.key).or_default() += deletion.count;
-        }
-
-        let mut insert = Insert::new(self, place, &storage).undoable();
-        // The deleted rows, starting with those that these sets also insert.
-        let mut lost = Vec::new();
-        for row in sets.iter().flat_map(|set| &set.inserts) {
-            match deleted.get_mut(row) {
-                Some(count @ 1..) => {
-                    *count -= 1;
-                    lost.push((self.state.next_version(), row));
-                }
-                _ => insert.push_row(&mut Cells::new(row), &mut self.state)?,
-            }
-        }
-
-        let mut wanted = HashMap::default();
-        let mut originals = HashMap::default();
-        for (row, count) in deleted {
-            let mut encoded = Vec::new();
-            encode_row(place, &storage.fields, &mut Cells::new(row), &mut encoded)?;
-            if history::is_kept(place) {
-                originals.insert(encoded.clone(), row);
-            }
-            *wanted.entry(encoded).or_default() += count;
-        }
-        let found = find_keyless_rows(&self.client, &storage, &mut wanted)
-            .await
-            .for_table(place)?;
-
-        // Record a stored row under its own number, so that the reload after a crash does not record it again.
+    let mut wanted = HashMap::default();
+    let mut originals = HashMap::default();
+    for (row, count) in deleted {
+        let mut encoded = Vec::new();
+        encode_row(place, &storage.fields, &mut Cells::new(row), &mut encoded)?;
         if history::is_kept(place) {
-            lost.extend(found.iter().map(|(number, row)| (*number, originals[&**row])));
-            let (numbers, rows): (Vec<_>, Vec<_>) = lost
-                .into_iter()
-                .map(|(number, row)| (number, Change::Complete(row.clone())))
-                .unzip();
-            self.keep_rows(place, &storage, &rows, &numbers).await?;
+            originals.insert(encoded.clone(), row);
         }
-
-        // With a TTL, a missing row may have expired.
-        if storage.layout.expiry.is_none() && wanted.values().any(|count| *count > 0) {
-            return self.report_missing_row(place);
-        }
-
-        for (number, row) in found {
-            insert.push_keyless_tombstone(number, &row);
-        }
-        insert.start(self).await
+        *wanted.entry(encoded).or_default() += count;
     }
+    let found = find_keyless_rows(&writer.client, &storage, &mut wanted)
+        .await
+        .for_table(place)?;
+
+    // Record a stored row under its own number, so that the reload after a crash does not record it again.
+    if history::is_kept(place) {
+        lost.extend(found.iter().map(|(number, row)| (*number, originals[&**row])));
+        let (numbers, rows): (Vec<_>, Vec<_>) = lost
+            .into_iter()
+            .map(|(number, row)| (number, Change::Complete(row.clone())))
+            .unzip();
+        histories
+            .keep_rows(&mut writer.state, place, &storage, &rows, &numbers)
+            .await?;
+    }
+
+    // With a TTL, a missing row may have expired.
+    if storage.layout.expiry.is_none() && wanted.values().any(|count| *count > 0) {
+        return report_missing_row(&mut writer.state, place);
+    }
+
+    for (number, row) in found {
+        insert.push_keyless_tombstone(number, &row);
+    }
+    writer.start(insert).await
 }
 
 /// Returns the text after `FROM` that selects the positions of the keyless rows whose numbers are in `ranges`. Without a

@@ -11,20 +11,16 @@ use towpath_connect::ConfigMap;
 use towpath_connect::database_url::{DatabaseUrl, split_port};
 use towpath_connect::target::URL;
 use towpath_connector_kit::SettingError;
-use towpath_copy::sink::TargetPlugin;
 use towpath_http_client::{Credentials, Proxy, Tls, Verification, check_host, read_body};
 
-use crate::ClickHouseTarget;
 use crate::errors::RequestError;
-use crate::plugin::{PASSWORD, TLS_SCHEME, TRUST_STORE, USER};
-use crate::settings::Settings;
+use crate::keys::{PASSWORD, TLS_SCHEME, TRUST_STORE, USER, declaration};
+use crate::settings::{MAX_INSERT_TIME, Settings};
 use crate::sql::identifier;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The read timeout. It is longer than the two minutes for which the server waits for a table's lock.
-const READ_TIMEOUT: Duration = Duration::from_secs(300);
-/// The longest that the server may run an insert. It bounds how late a stale task's rows can arrive.
-pub(crate) const MAX_INSERT_TIME: Duration = READ_TIMEOUT;
+const READ_TIMEOUT: Duration = MAX_INSERT_TIME;
 /// The idle timeout. It is below the server's `keep_alive_timeout`, so that no request meets a closing connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of bytes read from an error response. The limit is high because an error can quote its statement,
@@ -234,7 +230,7 @@ impl Client {
 /// Returns the HTTP URL and the database.
 fn parse_url(text: &str) -> Option<(Url, String)> {
     let url = DatabaseUrl::parse(text.trim())?;
-    let (host, port) = split_port(url.hosts, ClickHouseTarget::declaration().port_of(url.scheme)?);
+    let (host, port) = split_port(url.hosts, declaration().port_of(url.scheme)?);
     let is_tls = url.scheme.eq_ignore_ascii_case(TLS_SCHEME);
     let scheme = if is_tls { "https" } else { "http" };
     let http = Url::parse_with_params(&format!("{scheme}://{host}:{port}/"), SETTINGS).ok()?;

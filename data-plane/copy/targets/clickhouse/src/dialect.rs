@@ -1,22 +1,13 @@
-//! Maps the source's names and types to ClickHouse's.
+//! Adapts the source's tables to ClickHouse's names and types.
 
-use towpath_copy::messages::{
-    Column, Conversion, Fallback, Name, Problem, Table, Translation, Type, TypeKind,
-};
+use towpath_copy::messages::{Column, Conversion, Fallback, Name, Problem, Table, Translation, TypeKind};
 use towpath_copy::translation::{Dialect, Limits};
 
 use crate::layouts::Layouts;
-use crate::numbers::{self, MAX_PRECISION};
-use crate::values::{ColumnType, Scalar};
+use crate::names::file_name_bytes;
+use crate::types::{MAX_PRECISION, accepted_digits, decimal, scalar, widened};
+use crate::values::Scalar;
 
-/// The limit for the [`file_name_bytes`] of a database and a table together.
-pub(crate) const MAX_NAMES_BYTES: usize = 213;
-/// The room that the storage database's name must leave for a [`stem`] and its suffix.
-pub(crate) const MIN_TABLE_NAME_BYTES: usize = MAX_STEM_BYTES + 32;
-const MAX_STEM_BYTES: usize = 64;
-/// Column names that the server stores without their quotes in a key or an index. It then misreads the table, or cannot
-/// load it.
-const UNQUOTED_KEYWORDS: [&str; 6] = ["false", "inf", "infinity", "nan", "not", "true"];
 /// The scale of unconstrained and wide decimals before [`TYPES_FOR_QUERIES`].
 const FIRST_DEFAULT_SCALE: u8 = 30;
 /// The revision that keeps declared scales, unsigned integers, and `NOT NULL` on dates.
@@ -108,7 +99,7 @@ impl Dialect for ClickHouseDialect {
             if translation.revision >= TYPES_FOR_QUERIES {
                 scalar = as_unsigned(scalar, original);
                 if !conversion.rounds {
-                    scalar = numbers::widened(scalar);
+                    scalar = widened(scalar);
                 }
                 // Only MySQL has invalid dates, which become NULL by default.
                 if !is_mysql && conversion.fallback() != Fallback::Null {
@@ -135,22 +126,6 @@ impl Dialect for ClickHouseDialect {
     }
 }
 
-/// Returns the type of a column that the dialect has adapted.
-pub(crate) fn column_type(column: &Column) -> ColumnType {
-    let scalar = |own: &Type| match own.name.as_ref().map(|name| name.name.as_str()) {
-        Some("UInt8") => Scalar::UInt8,
-        Some("UInt16") => Scalar::UInt16,
-        Some("UInt32") => Scalar::UInt32,
-        // The modifiers are the digits that the column accepts, which can be fewer than its type has.
-        Some(name) if name.starts_with("Decimal(76,") => numbers::widened(scalar(own.kind(), &own.modifiers)),
-        _ => scalar(own.kind(), &own.modifiers),
-    };
-    ColumnType {
-        scalar: column.r#type.as_ref().map_or(Scalar::Text, scalar),
-        is_nullable: column.is_nullable,
-    }
-}
-
 /// Returns the precision and scale for a decimal whose source or cast rule has these `modifiers`.
 fn decimal_digits(modifiers: &[String], conversion: &Conversion, is_key: bool, revision: u32) -> [u8; 2] {
     let is_first = revision < TYPES_FOR_QUERIES;
@@ -159,7 +134,7 @@ fn decimal_digits(modifiers: &[String], conversion: &Conversion, is_key: bool, r
         _ if is_first => [MAX_PRECISION, FIRST_DEFAULT_SCALE],
         _ => {
             let declared = |at: usize| modifiers.get(at)?.parse().ok();
-            numbers::accepted_digits(declared(0).zip(declared(1)), is_key)
+            accepted_digits(declared(0).zip(declared(1)), is_key)
         }
     }
 }
@@ -189,67 +164,4 @@ fn incomparable_columns(source: &Table, table: &Table, translation: &Translation
     };
     let others = source.columns.iter().filter(|original| !is_comparable(original));
     others.map(|original| original.name.clone()).collect()
-}
-
-fn scalar(kind: TypeKind, modifiers: &[String]) -> Scalar {
-    match kind {
-        TypeKind::Boolean => Scalar::Bool,
-        TypeKind::Int16 => Scalar::Int16,
-        TypeKind::Int32 => Scalar::Int32,
-        TypeKind::Int64 => Scalar::Int64,
-        TypeKind::Float32 => Scalar::Float32,
-        TypeKind::Float64 => Scalar::Float64,
-        TypeKind::Decimal => decimal(modifiers).unwrap_or(Scalar::UInt64),
-        TypeKind::Binary => Scalar::Binary,
-        TypeKind::Date => Scalar::Date,
-        TypeKind::Timestamp => Scalar::Timestamp,
-        TypeKind::Instant => Scalar::Instant,
-        TypeKind::Uuid => Scalar::Uuid,
-        // Store JSON as text, because ClickHouse's JSON type drops nulls and rejects top-level arrays.
-        TypeKind::Json | TypeKind::Unspecified | TypeKind::Text | TypeKind::Time | TypeKind::Duration => {
-            Scalar::Text
-        }
-    }
-}
-
-fn decimal(modifiers: &[String]) -> Option<Scalar> {
-    let precision = modifiers.first()?.parse().ok()?;
-    let scale = modifiers.get(1)?.parse().ok()?;
-    (1..=MAX_PRECISION)
-        .contains(&precision)
-        .then_some(Scalar::Decimal { precision, scale })
-}
-
-pub(crate) fn view_name(table: &Table) -> &str {
-    table.name.as_ref().map_or("", |name| &name.name)
-}
-
-/// The length of a name on the server's disk, where special characters are percent-encoded.
-pub(crate) fn file_name_bytes(name: &str) -> usize {
-    let is_special = |byte: &u8| !byte.is_ascii_alphanumeric() && *byte != b'_';
-    name.len() + 2 * name.bytes().filter(is_special).count()
-}
-
-/// Derives the name of a storage or its column from the source's name. The result has no leading `_`, which the sink's
-/// own names and ClickHouse's virtual columns use, and no `.`, which would denote a subcolumn.
-pub(crate) fn stem(name: &str) -> String {
-    let mut stem = name.replace(|c: char| !c.is_alphanumeric(), "_");
-    if !stem.starts_with(char::is_alphabetic) {
-        stem.insert(0, 'x');
-    }
-    if UNQUOTED_KEYWORDS.contains(&stem.to_ascii_lowercase().as_str()) {
-        stem.push('_');
-    }
-    while file_name_bytes(&stem) > MAX_STEM_BYTES {
-        stem.pop();
-    }
-    stem
-}
-
-/// Returns the [`stem`] of `name`, with a number if it is taken.
-pub(crate) fn unused_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
-    let stem = stem(name);
-    let numbered = (2..u32::MAX).map(|number| format!("{stem}_{number}"));
-    let mut names = std::iter::once(stem.clone()).chain(numbered);
-    names.find(|name| !is_taken(name)).expect("few names are taken")
 }

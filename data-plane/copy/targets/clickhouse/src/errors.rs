@@ -5,7 +5,7 @@ use towpath_copy::messages::Problem;
 use towpath_copy::sink::{FaultKind, Place, TableFault, TargetError};
 use towpath_http_client::FailureKind;
 
-use crate::plugin::{PASSWORD, TLS_SCHEME, USER};
+use crate::keys::{PASSWORD, TLS_SCHEME, USER};
 use crate::sql::literal;
 
 pub(crate) type Result<T, E = TargetError> = std::result::Result<T, E>;
@@ -16,6 +16,8 @@ pub(crate) const EMPTIED: &str = "it was emptied in the target";
 pub(crate) const MISSING_ROW: &str = "the source changed a row that the copy lacks";
 pub(crate) const EXPIRED_ROW: &str =
     "an update omits unchanged TOAST values, and its row has expired or is missing";
+
+pub(crate) const STORAGE_LOST: &str = "its table was dropped or replaced in the target";
 
 const MAX_MESSAGE_CHARS: usize = 400;
 const LOGIN_ERRORS: [&str; 4] = [

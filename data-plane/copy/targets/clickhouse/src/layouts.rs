@@ -7,11 +7,11 @@ mod tests;
 use towpath_copy::messages::{Column, Expiry, Name, Partitioning, Problem, Table, TargetLayout};
 use towpath_copy::tokens::{SyntaxError, Tokens};
 
-use crate::dialect::{column_type, file_name_bytes, view_name};
-use crate::history;
-use crate::settings::LAYOUTS;
+use crate::names::{file_name_bytes, history_view_name, view_name};
+use crate::types::column_type;
 use crate::values::Scalar;
 
+pub(crate) const LAYOUTS: &str = "clickhouse.layouts";
 const FUNCTIONS: [&str; 3] = ["toYear", "toYYYYMM", "toYYYYMMDD"];
 const DAY: u32 = 24 * 60 * 60;
 /// The units of a TTL in seconds. Months and years have their greatest length, so that no row expires early.
@@ -75,7 +75,7 @@ impl Layouts {
             return Ok(None);
         };
 
-        if rule.keeps_history && file_name_bytes(&history::view_name(view_name(table))) > max_name_bytes {
+        if rule.keeps_history && file_name_bytes(&history_view_name(view_name(table))) > max_name_bytes {
             return Err(problem("its name is too long for a history view".to_owned()));
         }
         if rule.expiry.is_some() && !table.references.is_empty() {

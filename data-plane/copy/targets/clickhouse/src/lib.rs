@@ -5,6 +5,9 @@
 //! version or a tombstone. Users query a view that reads the storage with `FINAL`. Views change only after a commit, so
 //! publishing, renaming and dropping can be rolled back. Inserts cannot, but most are safe to replay. Before one that is
 //! not, the sink stores a [`Mark`].
+//!
+//! `session` directs the actions to `changes`, `tables`, `history` and `inspection`. They write through `writer`, which
+//! owns the inserts in flight and the `state`. `storage` describes the tables, and derives their SQL.
 
 mod catalog;
 mod changes;
@@ -14,9 +17,12 @@ mod errors;
 mod history;
 mod inspection;
 mod journal;
+mod keys;
 mod layouts;
 mod lookup;
+mod names;
 mod numbers;
+mod pace;
 mod plugin;
 mod rows;
 mod server;
@@ -26,6 +32,7 @@ mod sql;
 mod state;
 mod storage;
 mod tables;
+mod types;
 mod validation;
 mod values;
 mod verify;
@@ -44,7 +51,7 @@ use towpath_copy::translation::Dialect;
 
 use self::client::Client;
 use self::dialect::ClickHouseDialect;
-use self::errors::{ForTable, Result};
+use self::errors::Result;
 pub use self::plugin::plugins;
 use self::session::Session;
 
@@ -73,7 +80,7 @@ impl Target for ClickHouseTarget {
         self.dialect = server::probe(&self.client).await?;
         server::create_databases(&self.client).await?;
         let session = self.session.insert(Session::open(&self.client).await?);
-        Ok(session.state.to_stored()?)
+        Ok(session.state().to_stored()?)
     }
 
     fn dialect(&self) -> Arc<dyn Dialect> {
@@ -85,7 +92,7 @@ impl Target for ClickHouseTarget {
     }
 
     fn commit_interval(&self) -> Duration {
-        let delay = self.session.as_ref().map(|session| session.merge_delay);
+        let delay = self.session.as_ref().map(Session::merge_delay);
         COMMIT_INTERVAL + delay.unwrap_or_default()
     }
 
@@ -96,29 +103,16 @@ impl Target for ClickHouseTarget {
     fn marks(&self) -> Vec<Mark> {
         self.session
             .iter()
-            .flat_map(|session| session.state.marks())
+            .flat_map(|session| session.state().marks())
             .collect()
     }
 
     async fn execute(&mut self, actions: &[Action]) -> Result<()> {
-        let session = self.session()?;
-        let outcome = session.execute(actions).await;
-        session.roll_back_on_fault(outcome).await
+        self.session()?.execute(actions).await
     }
 
     async fn find(&mut self, lookup: &Lookup, found: &mut Found) -> Result<()> {
-        let session = self.session()?;
-        let storage = session.storage(&lookup.place);
-        let outcome = async {
-            let storage = storage?;
-            session.flush().await?;
-            // Mark the table, because a replayed cascade could find rows that later changes have written.
-            session.mark([&lookup.place]).await?;
-            let query = lookup::find_children(&session.client, &storage, lookup, found);
-            query.await.for_table(&lookup.place)
-        };
-        let outcome = outcome.await;
-        session.roll_back_on_fault(outcome).await
+        self.session()?.find(lookup, found).await
     }
 
     async fn read_journal(&mut self, pages: &Pages) -> Result<Vec<Page>> {

@@ -1,4 +1,4 @@
-//! Chooses decimal types whose arithmetic is right or fails, and advises casts where that limits queries.
+//! Advises casts where a decimal's type limits queries. The types are chosen so that arithmetic is right or fails.
 //!
 //! ClickHouse does not check products, quotients and sums for overflow if a decimal has over 18 digits. It computes with
 //! 38 digits, or with 76 for a wider column. A product has the scales of all its factors, and is refused only if they
@@ -11,24 +11,13 @@ use towpath_copy::messages::Column;
 use towpath_copy::translation::{Checked, Rules};
 
 use crate::client::Client;
-use crate::dialect::column_type;
 use crate::errors::RequestError;
 use crate::sql::list;
 use crate::storage::scales::{Digits, count_digits, shown_type};
 use crate::storage::{Field, Storage};
+use crate::types::{MAX_PRECISION, MEDIUM_PRECISION, PRODUCT_DIGITS, column_type};
 use crate::values::Scalar;
 
-pub(crate) const MAX_PRECISION: u8 = 76;
-/// The most digits of a 64-bit decimal, whose arithmetic is checked, and of a 128-bit one.
-pub(crate) const CHECKED_PRECISION: u8 = 18;
-pub(crate) const MEDIUM_PRECISION: u8 = 38;
-/// The scale of an unconstrained decimal: the least at which ClickHouse refuses a product of three, which would
-/// overflow at small values.
-pub(crate) const DEFAULT_SCALE: u8 = 26;
-/// The digits that an unconstrained decimal may have before the point. With more, a product of two could overflow.
-const DEFAULT_WHOLE: u8 = MAX_PRECISION / 2 - DEFAULT_SCALE;
-/// The digits that a product should have before the point. An `Int64` has as many, and overflows silently too.
-const PRODUCT_DIGITS: u8 = 18;
 const SPARE_PLACES: u32 = 2;
 const MIN_ADVISED_SCALE: u32 = 6;
 const SAMPLE_ROWS: usize = 100_000;
@@ -80,37 +69,6 @@ impl Limit {
                 format!("a product of {factors} such columns can overflow silently above 1e{digits}")
             }
         }
-    }
-}
-
-/// Returns the precision and scale of the values that a column accepts. The source has `declared` these, or none.
-pub(crate) fn accepted_digits(declared: Option<(u32, u32)>, is_key: bool) -> [u8; 2] {
-    let declared = declared
-        .map(|(precision, scale)| [precision, scale].map(|count| u8::try_from(count).unwrap_or(u8::MAX)));
-    match declared {
-        Some([precision, scale]) if precision <= MAX_PRECISION => [precision, scale],
-        Some([_, scale]) => [MAX_PRECISION, scale.min(DEFAULT_SCALE)],
-        // A key identifies its row, so its range matters more than its arithmetic.
-        None if is_key => [MAX_PRECISION, DEFAULT_SCALE],
-        None => [DEFAULT_WHOLE + DEFAULT_SCALE, DEFAULT_SCALE],
-    }
-}
-
-/// Gives a decimal 76 digits if a product of two would overflow at small values, as 14 times 14 does in
-/// `Decimal(38, 18)`.
-pub(crate) fn widened(scalar: Scalar) -> Scalar {
-    match scalar {
-        Scalar::Decimal { precision, scale }
-            if precision > CHECKED_PRECISION
-                && precision <= MEDIUM_PRECISION
-                && 2 * scale + PRODUCT_DIGITS > MEDIUM_PRECISION =>
-        {
-            Scalar::Decimal {
-                precision: MAX_PRECISION,
-                scale,
-            }
-        }
-        _ => scalar,
     }
 }
 

@@ -9,14 +9,10 @@ use towpath_copy::verify::TargetReader;
 
 use crate::client::Client;
 use crate::journal::Trim;
+use crate::keys::{PASSWORD, TRUST_STORE, USER, declaration};
 use crate::settings::Settings;
 use crate::state::State;
 use crate::{ClickHouseTarget, validation, verify};
-
-pub(crate) const USER: &str = "connection.user";
-pub(crate) const PASSWORD: &str = "connection.password";
-pub(crate) const TRUST_STORE: &str = "ssl.truststore.location";
-pub(crate) const TLS_SCHEME: &str = "clickhouse+https";
 
 /// The plugins of this crate.
 pub fn plugins() -> Vec<Plugin> {
@@ -31,12 +27,7 @@ pub fn plugins() -> Vec<Plugin> {
 #[async_trait]
 impl TargetPlugin for ClickHouseTarget {
     fn declaration() -> TargetDeclaration {
-        TargetDeclaration::server("ClickHouse", &["clickhouse"], "clickhouse://HOST/DATABASE", 8123)
-            .with_scheme(TLS_SCHEME, 8443)
-            .with_parameter("ssl-ca", TRUST_STORE)
-            .with_removal_advice(
-                "drop the copy's views, and the database \"*_towpath_{sink}\" that has their rows and any kept history",
-            )
+        declaration()
     }
 
     fn keys() -> Vec<ConfigKey> {

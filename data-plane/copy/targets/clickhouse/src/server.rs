@@ -6,7 +6,8 @@ use std::sync::Arc;
 use towpath_connect::{ConnectorError, Result};
 
 use crate::client::Client;
-use crate::dialect::{ClickHouseDialect, MAX_NAMES_BYTES, MIN_TABLE_NAME_BYTES, file_name_bytes};
+use crate::dialect::ClickHouseDialect;
+use crate::names::{MAX_NAMES_BYTES, MIN_TABLE_NAME_BYTES, file_name_bytes};
 use crate::settings::SINGLE_NODE;
 use crate::sql::{identifier, literal};
 

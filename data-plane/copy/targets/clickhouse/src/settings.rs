@@ -6,12 +6,12 @@ use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigKey, ConfigMap};
 use towpath_connector_kit::SettingError;
 
-use crate::client::MAX_INSERT_TIME;
-use crate::layouts::Layouts;
+use crate::layouts::{LAYOUTS, Layouts};
 
-pub(crate) const LAYOUTS: &str = "clickhouse.layouts";
 pub(crate) const SINGLE_NODE: &str = "clickhouse.single.node";
 const CLEANUP_DELAY: &str = "clickhouse.cleanup.delay.ms";
+/// The longest that the server may run an insert. It bounds how late a stale task's rows can arrive.
+pub(crate) const MAX_INSERT_TIME: Duration = Duration::from_secs(300);
 
 pub(crate) struct Settings {
     pub(crate) layouts: Layouts,

@@ -16,11 +16,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use towpath_connect::ConnectorError;
-use towpath_copy::sink::{Checkpoint, Mark, Role, Stored, TargetError};
+use towpath_copy::sink::{Checkpoint, Mark, Place, Role, Stored, TargetError};
 use uuid::Uuid;
 
 use crate::client::{Client, Request};
-use crate::errors::{FENCED, Result, guard};
+use crate::errors::{FENCED, Result, STORAGE_LOST, diverged, guard};
 use crate::storage::scales::DigitsById;
 use crate::storage::{DURABILITY, Storage};
 use crate::values::encode_string;
@@ -84,7 +84,7 @@ struct Row {
 
 /// The stored state and the open transaction. If a method fails, discard this value.
 pub(crate) struct State {
-    client: Arc<Client>,
+    pub(crate) client: Arc<Client>,
     epoch: u64,
     /// The last version used. Epochs, serials and the numbers of keyless rows come from the same counter.
     version: u64,
@@ -94,6 +94,8 @@ pub(crate) struct State {
     foldings: String,
     committed: BTreeMap<u64, Entry>,
     transaction: Transaction,
+    /// The table number and UUID of the storage that a cleanup is merging.
+    cleaning: Option<(u64, String)>,
 }
 
 #[derive(Default)]
@@ -127,6 +129,7 @@ impl State {
             foldings: String::new(),
             committed: BTreeMap::new(),
             transaction: Transaction::default(),
+            cleaning: None,
         };
 
         for row in rows.iter().filter(|row| row.epoch == epoch) {
@@ -236,6 +239,12 @@ impl State {
         }
     }
 
+    /// Like [`Self::storage`], for a table that must have one.
+    pub(crate) fn require_storage(&self, place: &Place) -> Result<Arc<Storage>> {
+        let storage = self.storage(place.mark()).cloned();
+        storage.ok_or_else(|| diverged(place, STORAGE_LOST).into())
+    }
+
     /// Returns the last committed description of [`Self::storage`], unless the open transaction has created it.
     pub(crate) fn committed_storage(&self, table: Mark) -> Option<&Arc<Storage>> {
         let uuid = &self.storage(table)?.uuid;
@@ -331,6 +340,24 @@ impl State {
         }
         let changed = value(number, entry);
         self.save(vec![changed]).await
+    }
+
+    /// Notes that a cleanup may empty a visible table, which must not look like a user's truncation.
+    pub(crate) async fn begin_cleanup(&mut self, number: u64, storage: &Storage) -> Result<()> {
+        self.store_has_rows(number, false).await?;
+        self.cleaning = Some((number, storage.uuid.clone()));
+        Ok(())
+    }
+
+    /// Returns the table number and UUID of the storage that was cleaned.
+    pub(crate) fn end_cleanup(&mut self) -> Option<(u64, String)> {
+        self.cleaning.take()
+    }
+
+    pub(crate) fn is_cleaning(&self, storage: &Storage) -> bool {
+        self.cleaning
+            .as_ref()
+            .is_some_and(|(_, uuid)| *uuid == storage.uuid)
     }
 
     /// Raises the digits of a table's storage. A rollback does not undo that, because it does not undo inserts.

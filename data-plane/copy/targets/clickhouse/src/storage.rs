@@ -3,6 +3,8 @@
 //! A storage and its columns keep their first names, so that users' materialized views survive renames. A keyless
 //! table is ordered by `_row`, a unique number, which keeps its parts from overlapping while it is only appended to.
 
+pub(crate) mod digests;
+pub(crate) mod history;
 pub(crate) mod positions;
 pub(crate) mod scales;
 
@@ -13,13 +15,13 @@ use serde_json::{Value, json};
 use towpath_copy::messages::{Column, Table};
 use uuid::Uuid;
 
+use self::digests::{key_digest, reference_digest, row_digest};
 use self::positions::Layout;
 use self::scales::Digits;
-use crate::catalog::Dependent;
 use crate::client::Client;
-use crate::dialect::{column_type, unused_name, view_name};
-use crate::lookup::{key_digest, reference_digest, row_digest};
+use crate::names::{unused_name, view_name};
 use crate::sql::{identifier, list, literal};
+use crate::types::column_type;
 use crate::values::ColumnType;
 
 /// The start of a storage's name until it is published. Its [`Storage::serial`] follows.
@@ -85,6 +87,14 @@ impl<'de> Deserialize<'de> for Storage {
         let wrapped = value.get_mut(WITH_LAYOUT).map(Value::take);
         Self::deserialize(wrapped.unwrap_or(value)).map_err(de::Error::custom)
     }
+}
+
+/// A user's materialized view on a storage.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Dependent {
+    pub(crate) name: String,
+    /// The view's UUID, which changes when it is recreated. `None` if the sink's user may not see the view.
+    pub(crate) uuid: Option<String>,
 }
 
 /// A column of a storage.

@@ -16,12 +16,11 @@ use towpath_copy::translation::Checked;
 
 use crate::catalog::Catalog;
 use crate::client::Client;
-use crate::dialect::view_name;
-use crate::numbers;
-use crate::plugin::USER;
-use crate::server;
+use crate::keys::USER;
+use crate::names::view_name;
 use crate::sql::{identifier, list, literal};
 use crate::state::State;
+use crate::{numbers, server};
 
 /// The time limit for all checks, because a user is waiting.
 const DEADLINE: Duration = Duration::from_secs(11);

@@ -14,12 +14,13 @@ use towpath_copy::verify::{
 
 use crate::catalog::{Catalog, Columns};
 use crate::client::Client;
-use crate::dialect::{column_type, view_name};
+use crate::names::view_name;
 use crate::rows::Rows;
 use crate::server;
 use crate::sql::identifier;
 use crate::state::State;
 use crate::storage::scales::can_show;
+use crate::types::column_type;
 
 struct Reader {
     client: Arc<Client>,

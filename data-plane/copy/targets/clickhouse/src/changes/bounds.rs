@@ -7,31 +7,36 @@ mod tests;
 use towpath_copy::sink::Place;
 use towpath_copy::tokens::Tokens;
 
+use super::positions::delete_rows;
 use crate::errors::{Result, diverged};
-use crate::history;
-use crate::session::Session;
-use crate::storage::Field;
+use crate::history::Histories;
+use crate::storage::{Field, history};
 use crate::values::Scalar;
+use crate::writer::Writer;
 
 const MAX_DEPTH: usize = 100;
 /// The years that every supported server has in both dates and timestamps. It would clamp a bound outside them.
 const YEARS: std::ops::RangeInclusive<&str> = "1900"..="2299";
 
-impl Session {
-    pub(crate) async fn prune(&mut self, place: &Place, bounds: &str) -> Result<()> {
-        let storage = self.storage(place)?;
-        let condition =
-            rewrite(bounds, &storage.fields).ok_or_else(|| diverged(place, "a partition was dropped"))?;
-        if history::is_kept(place) {
-            // An interrupted attempt may already have written the rows of a later partition with these bounds.
-            let is_current = self.state.is_not_abandoned("_towpath._version");
-            self.keep_rows_where(place, &format!("{condition} AND {is_current}"))
-                .await?;
-        }
-
-        let rows = format!("{} AND {condition}", storage.current_rows(&self.client));
-        self.delete_rows(place, &storage, &rows).await
+pub(crate) async fn prune(
+    writer: &mut Writer,
+    histories: &mut Histories,
+    place: &Place,
+    bounds: &str,
+) -> Result<()> {
+    let storage = writer.state.require_storage(place)?;
+    let condition =
+        rewrite(bounds, &storage.fields).ok_or_else(|| diverged(place, "a partition was dropped"))?;
+    if history::is_kept(place) {
+        // An interrupted attempt may already have written the rows of a later partition with these bounds.
+        let is_current = writer.state.is_not_abandoned("_towpath._version");
+        histories
+            .keep_rows_where(writer, place, &format!("{condition} AND {is_current}"))
+            .await?;
     }
+
+    let rows = format!("{} AND {condition}", storage.current_rows(&writer.client));
+    delete_rows(&mut writer.state, place, &storage, &rows).await
 }
 
 /// Returns a condition that selects the same rows in ClickHouse.

@@ -10,85 +10,86 @@ use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::messages::Table;
 use towpath_copy::sink::Place;
 
-use super::{digest, view_name};
+use super::{Histories, can_keep};
 use crate::errors::{ForTable, Result};
-use crate::session::Session;
+use crate::names::history_view_name;
 use crate::sql::literal;
+use crate::storage::history::digest;
 use crate::storage::{Field, Storage};
 use crate::values::Scalar;
+use crate::writer::Writer;
 
 const OTHER_CONDITION: &str = "its row condition has changed";
 const NO_KEY: &str = "it has no lasting key, and a mask or type may have changed its values";
 const OTHER_KEYS: &str = "a mask or type may have changed all its keys";
 
-impl Session {
-    /// Adds the rows that only `old` has to the history, without the `omitted` fields. `earlier` is that storage's
-    /// definition. Returns the reason if the two cannot be compared.
-    pub(crate) async fn keep_replaced_rows(
-        &mut self,
-        place: &Place,
-        earlier: &Table,
-        old: &Storage,
-        new: &Storage,
-        omitted: &BTreeSet<String>,
-    ) -> Result<Option<&'static str>> {
-        if !self.can_keep(place, old).await? {
-            return Ok(None);
-        }
-        if earlier.condition != place.definition.condition {
-            return Ok(Some(OTHER_CONDITION));
-        }
-
-        // Compare the old key, or else all common columns.
-        let mut pairs = paired(old.fields_of(&old.key), new);
-        let has_key = !pairs.is_empty() && pairs.len() == old.key.len();
-        if !has_key {
-            pairs = paired(&old.fields, new);
-        }
-
-        // The source starts a generation when a mask changes. A masked key is text.
-        let is_retyped = pairs
-            .iter()
-            .any(|(old, new)| old.data_type.scalar != new.data_type.scalar);
-        let has_text = pairs
-            .iter()
-            .any(|(_, new)| matches!(new.data_type.scalar, Scalar::Text | Scalar::Binary));
-        let may_differ = is_retyped || (has_text && earlier.generation != place.definition.generation);
-        if may_differ && !has_key {
-            return Ok(Some(NO_KEY));
-        }
-
-        let identity = digest(pairs.iter().map(|(old, new)| converted(old, new)));
-        let new_rows = new.current_rows(&self.client);
-        let identities = format!(
-            "(SELECT {} FROM {new_rows})",
-            digest(pairs.iter().map(|(_, new)| new.quoted()))
-        );
-        if may_differ {
-            let query = format!(
-                "SELECT toBool(count() > 0 AND NOT max({identity} IN {identities}) AND (SELECT count() FROM {new_rows}) > 0) \
-                 FROM {}",
-                old.current_rows(&self.client)
-            );
-            let (is_disjoint,): (bool,) = self.client.query_one(&query).await.for_table(place)?;
-            if is_disjoint {
-                return Ok(Some(OTHER_KEYS));
-            }
-        }
-
-        let mut conditions = vec![format!("{identity} NOT IN {identities}")];
-        conditions.extend(outlives_new_ttl(old, new));
-        self.keep_rows_without(place, &conditions.join(" AND "), omitted)
-            .await?;
-        Ok(None)
+/// Adds the rows that only `old` has to the history, without the `omitted` fields. `earlier` is that storage's
+/// definition. Returns the reason if the two cannot be compared.
+pub(crate) async fn keep_replaced_rows(
+    writer: &mut Writer,
+    histories: &mut Histories,
+    place: &Place,
+    (earlier, old): (&Table, &Storage),
+    new: &Storage,
+    omitted: &BTreeSet<String>,
+) -> Result<Option<&'static str>> {
+    if !can_keep(&writer.client, place, old).await? {
+        return Ok(None);
     }
+    if earlier.condition != place.definition.condition {
+        return Ok(Some(OTHER_CONDITION));
+    }
+
+    // Compare the old key, or else all common columns.
+    let mut pairs = paired(old.fields_of(&old.key), new);
+    let has_key = !pairs.is_empty() && pairs.len() == old.key.len();
+    if !has_key {
+        pairs = paired(&old.fields, new);
+    }
+
+    // The source starts a generation when a mask changes. A masked key is text.
+    let is_retyped = pairs
+        .iter()
+        .any(|(old, new)| old.data_type.scalar != new.data_type.scalar);
+    let has_text = pairs
+        .iter()
+        .any(|(_, new)| matches!(new.data_type.scalar, Scalar::Text | Scalar::Binary));
+    let may_differ = is_retyped || (has_text && earlier.generation != place.definition.generation);
+    if may_differ && !has_key {
+        return Ok(Some(NO_KEY));
+    }
+
+    let identity = digest(pairs.iter().map(|(old, new)| converted(old, new)));
+    let new_rows = new.current_rows(&writer.client);
+    let identities = format!(
+        "(SELECT {} FROM {new_rows})",
+        digest(pairs.iter().map(|(_, new)| new.quoted()))
+    );
+    if may_differ {
+        let query = format!(
+            "SELECT toBool(count() > 0 AND NOT max({identity} IN {identities}) AND (SELECT count() FROM {new_rows}) > 0) \
+             FROM {}",
+            old.current_rows(&writer.client)
+        );
+        let (is_disjoint,): (bool,) = writer.client.query_one(&query).await.for_table(place)?;
+        if is_disjoint {
+            return Ok(Some(OTHER_KEYS));
+        }
+    }
+
+    let mut conditions = vec![format!("{identity} NOT IN {identities}")];
+    conditions.extend(outlives_new_ttl(old, new));
+    histories
+        .keep_rows_without(writer, place, &conditions.join(" AND "), omitted)
+        .await?;
+    Ok(None)
 }
 
 /// Reports that the table's last reload has recorded nothing.
 pub(crate) fn gap(storage: &Storage) -> Option<Finding> {
     let message = format!(
         "\"{}\" lacks any rows that were deleted while its table waited for a reload, because {}",
-        view_name(&storage.view),
+        history_view_name(&storage.view),
         storage.history_gap.as_ref()?
     );
     let fix = "the next reload or truncation clears this notice";

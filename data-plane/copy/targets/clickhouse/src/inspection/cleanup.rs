@@ -2,7 +2,7 @@
 //! concurrently with the stream.
 //!
 //! A tombstone must outlive every insert with a lower version. Only an earlier session can still have one in flight, and
-//! the server ends it within [`MAX_INSERT_TIME`](crate::client::MAX_INSERT_TIME). A session therefore waits longer than
+//! the server ends it within [`MAX_INSERT_TIME`](crate::settings::MAX_INSERT_TIME). A session therefore waits longer than
 //! that before its first cleanup.
 
 use std::collections::BTreeMap;
@@ -17,9 +17,8 @@ use towpath_copy::sink::{Mark, Role};
 use crate::catalog::Catalog;
 use crate::client::Client;
 use crate::errors::{RequestError, Result};
-use crate::session::Session;
 use crate::sql::{identifier, literal};
-use crate::state::session_start_ms;
+use crate::state::{State, session_start_ms};
 use crate::storage::Storage;
 
 /// A partition is cleaned once one in this many of its stored rows is a tombstone. A cleanup rewrites the partition, so
@@ -29,12 +28,10 @@ const ROWS_PER_TOMBSTONE: u64 = 10;
 const MAX_TOMBSTONE_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 const MAX_SURVEYS_PER_INSPECTION: usize = 10;
 
-pub(crate) struct Cleanup {
+pub(super) struct Cleanup {
     opened_at: Instant,
     /// By the storage's UUID.
     tables: BTreeMap<String, Record>,
-    /// The table number and UUID of the storage that `merge` cleans.
-    running: Option<(u64, String)>,
     merge: JoinSet<Result<(), RequestError>>,
 }
 
@@ -48,90 +45,86 @@ struct Record {
 }
 
 impl Cleanup {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             opened_at: Instant::now(),
             tables: BTreeMap::new(),
-            running: None,
             merge: JoinSet::new(),
         }
     }
 
-    pub(crate) fn is_cleaning(&self, storage: &Storage) -> bool {
-        self.running
-            .as_ref()
-            .is_some_and(|(_, uuid)| *uuid == storage.uuid)
-    }
-}
-
-impl Session {
     /// Finishes or starts a cleanup of one of the visible `tables`. Returns the failures of earlier ones.
-    pub(crate) async fn clean_up(
+    pub(super) async fn clean_up(
         &mut self,
+        state: &mut State,
         tables: &[(u64, Arc<Storage>)],
         catalog: &Catalog,
     ) -> Result<Vec<Finding>> {
-        let records = &mut self.cleanup.tables;
-        let uuids: foldhash::HashSet<_> = self.state.storages().map(|storage| &storage.uuid).collect();
-        records.retain(|uuid, _| uuids.contains(uuid));
+        let uuids: foldhash::HashSet<_> = state.storages().map(|storage| &storage.uuid).collect();
+        self.tables.retain(|uuid, _| uuids.contains(uuid));
 
-        if self.cleanup.running.is_none() {
-            self.start_cleanup(tables, catalog).await?;
-        } else if let Some(joined) = self.cleanup.merge.try_join_next() {
-            self.finish_cleanup(joined.ok().and_then(Result::err)).await?;
+        if self.merge.is_empty() {
+            self.start_cleanup(state, tables, catalog).await?;
+        } else if let Some(joined) = self.merge.try_join_next() {
+            self.finish_cleanup(state, joined.ok().and_then(Result::err))
+                .await?;
         }
 
-        let records = self.cleanup.tables.values();
+        let records = self.tables.values();
         Ok(records.filter_map(|record| record.failure.clone()).collect())
     }
 
-    async fn start_cleanup(&mut self, tables: &[(u64, Arc<Storage>)], catalog: &Catalog) -> Result<()> {
+    async fn start_cleanup(
+        &mut self,
+        state: &mut State,
+        tables: &[(u64, Arc<Storage>)],
+        catalog: &Catalog,
+    ) -> Result<()> {
         let surveyed_at = |storage: &Storage| {
-            let record = self.cleanup.tables.get(&storage.uuid);
+            let record = self.tables.get(&storage.uuid);
             record
                 .and_then(|record| record.surveyed_at)
-                .unwrap_or(self.cleanup.opened_at)
+                .unwrap_or(self.opened_at)
         };
         let mut due: Vec<_> = tables
             .iter()
             .filter(|(_, storage)| catalog.find(storage).is_some_and(|table| table.rows != Some(0)))
-            .filter(|(_, storage)| surveyed_at(storage).elapsed() >= self.client.settings.cleanup_delay)
+            .filter(|(_, storage)| surveyed_at(storage).elapsed() >= state.client.settings.cleanup_delay)
             .collect();
         due.sort_by_key(|(_, storage)| surveyed_at(storage));
 
         for (number, storage) in due.into_iter().take(MAX_SURVEYS_PER_INSPECTION) {
-            let record = self.cleanup.tables.entry(storage.uuid.clone()).or_default();
-            let partitions = match record.survey(&self.client, storage).await {
+            let record = self.tables.entry(storage.uuid.clone()).or_default();
+            let partitions = match record.survey(&state.client, storage).await {
                 Ok(partitions) if partitions.is_empty() => continue,
                 Ok(partitions) => partitions,
                 Err(error) if error.is_outage() => return Err(error.into()),
                 Err(error) => {
-                    record.failure = Some(failure(&self.client, storage, &error));
+                    record.failure = Some(failure(&state.client, storage, &error));
                     continue;
                 }
             };
 
-            // The cleanup may empty the table, which must not look like a user's truncation.
-            self.state.store_has_rows(*number, false).await?;
-            self.cleanup.running = Some((*number, storage.uuid.clone()));
-            self.cleanup
-                .merge
-                .spawn(merge(Arc::clone(&self.client), storage.table.clone(), partitions));
+            state.begin_cleanup(*number, storage).await?;
+            self.merge.spawn(merge(
+                Arc::clone(&state.client),
+                storage.table.clone(),
+                partitions,
+            ));
             break;
         }
         Ok(())
     }
 
-    async fn finish_cleanup(&mut self, error: Option<RequestError>) -> Result<()> {
-        let Some((number, uuid)) = self.cleanup.running.take() else {
+    async fn finish_cleanup(&mut self, state: &mut State, error: Option<RequestError>) -> Result<()> {
+        let Some((number, uuid)) = state.end_cleanup() else {
             return Ok(());
         };
         let table = Mark {
             number,
             role: Role::Visible,
         };
-        let Some(storage) = self
-            .state
+        let Some(storage) = state
             .storage(table)
             .filter(|storage| storage.uuid == uuid)
             .cloned()
@@ -143,13 +136,13 @@ impl Session {
             return Ok(());
         }
 
-        let record = self.cleanup.tables.entry(uuid).or_default();
-        record.failure = error.map(|error| failure(&self.client, &storage, &error));
+        let record = self.tables.entry(uuid).or_default();
+        record.failure = error.map(|error| failure(&state.client, &storage, &error));
 
-        let catalog = Catalog::read(&self.client).await?;
+        let catalog = Catalog::read(&state.client).await?;
         if storage.layout.expiry.is_none() && catalog.find(&storage).is_some_and(|table| table.rows > Some(0))
         {
-            self.state.store_has_rows(number, true).await?;
+            state.store_has_rows(number, true).await?;
         }
         Ok(())
     }

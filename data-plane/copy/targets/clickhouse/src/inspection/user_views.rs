@@ -1,8 +1,9 @@
 //! Finds the users' views that truncate decimals.
 //!
 //! ClickHouse fixes the types of a view's columns when the view is created, and casts every result to them. After
-//! [`crate::storage::scales`] has raised a scale, an older view on the copy's view therefore cuts off the new places. The server
-//! does not list a view's dependents, so the candidates are the views whose SQL has the name of an affected view.
+//! [`crate::storage::scales`] has raised a scale, an older view on the copy's view therefore cuts off the new places.
+//! The server does not list a view's dependents, so the candidates are the views whose SQL has the name of an affected
+//! view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,17 +15,17 @@ use crate::catalog::Catalog;
 use crate::client::Client;
 use crate::errors::RequestError;
 use crate::history;
-use crate::numbers::MAX_PRECISION;
-use crate::session::Session;
+use crate::names::history_view_name;
 use crate::storage::scales::MIN_SHOWN_SCALE;
 use crate::storage::{STORAGE_COMMENT, Storage};
+use crate::types::MAX_PRECISION;
 
 /// How long the stream waits while the server derives the types of one view.
 const DESCRIBE_SECONDS: u32 = 2;
 
 /// The last findings, which stay valid until one of the views changes.
 #[derive(Default)]
-pub(crate) struct UserViews {
+pub(super) struct UserViews {
     views: Vec<View>,
     findings: Vec<Finding>,
 }
@@ -40,10 +41,11 @@ struct View {
     columns: Vec<(String, String)>,
 }
 
-impl Session {
+impl UserViews {
     /// Reports each view that has fewer places than its query now returns, if the sink's user may see it.
-    pub(crate) async fn find_truncating_views(
+    pub(super) async fn find_truncating_views(
         &mut self,
+        client: &Client,
         tables: &[(u64, Arc<Storage>)],
         catalog: &Catalog,
     ) -> Result<Vec<Finding>, RequestError> {
@@ -51,7 +53,7 @@ impl Session {
         let mut raised = BTreeSet::new();
         for (_, storage) in tables {
             // A history can need more places than its table.
-            let has_history = catalog.views.contains_key(&history::view_name(&storage.view));
+            let has_history = catalog.views.contains_key(&history_view_name(&storage.view));
             for field in storage.fields.iter().filter(|field| field.digits.is_some()) {
                 if storage.is_raised(field) {
                     raised.insert(field.alias.as_str());
@@ -65,17 +67,16 @@ impl Session {
             return Ok(Vec::new());
         }
 
-        let views = read_views(&self.client).await?;
-        let last = &mut self.view_checks.user_views;
-        if views != last.views {
+        let views = read_views(client).await?;
+        if views != self.views {
             let mut findings = Vec::new();
-            for view in find_readers(&self.client, &views, names) {
-                let column = view.find_truncated_column(&self.client, &raised).await?;
+            for view in find_readers(client, &views, names) {
+                let column = view.find_truncated_column(client, &raised).await?;
                 findings.extend(column.map(|column| view.finding(column)));
             }
-            *last = UserViews { views, findings };
+            *self = Self { views, findings };
         }
-        Ok(last.findings.clone())
+        Ok(self.findings.clone())
     }
 }
 
@@ -96,7 +97,7 @@ async fn read_views(client: &Client) -> Result<Vec<View>, RequestError> {
 
 /// Returns the users' views whose SQL has one of the `names`, or the name of another such view.
 fn find_readers<'a>(client: &Client, views: &'a [View], names: BTreeSet<&'a str>) -> Vec<&'a View> {
-    let prefixes = [STORAGE_COMMENT.to_owned(), history::comment_prefix(client)];
+    let prefixes = [STORAGE_COMMENT.to_owned(), history::views::comment_prefix(client)];
     let is_own = |view: &View| prefixes.iter().any(|prefix| view.comment.starts_with(prefix));
     let mut others: Vec<_> = views.iter().filter(|view| !is_own(view)).collect();
     let mut pending = Vec::from_iter(names);

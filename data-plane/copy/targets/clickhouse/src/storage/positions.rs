@@ -1,23 +1,14 @@
-//! Keeps each row in one place when the user has chosen a [`Layout`].
+//! Derives a storage's sorting key, partitioning and TTL from the [`Layout`] that the user has chosen.
 //!
 //! A row's *position* is its values in the storage's sorting key: the layout's columns and the row's key. ClickHouse
 //! replaces only rows with the same position, so a change must also write a tombstone at the row's old position. The
 //! partition and TTL columns are part of the position, so all versions at a position merge and expire together.
 
-use bytes::Bytes;
-use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
-use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::messages::Table;
-use towpath_copy::sink::Place;
 
 use super::{Field, Storage};
-use crate::errors::{ForTable, Result};
-use crate::lookup::{key_condition, selection};
-use crate::rows::Rows;
-use crate::session::Session;
 use crate::sql::list;
-use crate::writer::inserts::{Change, encode_row};
 
 /// The start of the TTL rule for a layout, by which it differs from a user's.
 pub(crate) const TTL_START: &str = "toDateTime(least(greatest(ifNull(";
@@ -119,114 +110,4 @@ impl Storage {
         others.retain(|id| !self.key.contains(id));
         self.fields_of(&[self.key.as_slice(), &others].concat())
     }
-}
-
-impl Session {
-    /// Returns the positions that `changes` vacate, as rows of [`Storage::position_fields`] in RowBinary.
-    ///
-    /// Inserts are looked up too, because an interrupted attempt may have written their keys elsewhere.
-    pub(crate) async fn find_vacated(
-        &mut self,
-        place: &Place,
-        storage: &Storage,
-        changes: &HashMap<Bytes, Change>,
-    ) -> Result<Vec<Bytes>> {
-        if !storage.is_movable() || changes.is_empty() {
-            return Ok(Vec::new());
-        }
-
-        let key = storage.fields_of(&storage.key);
-        let mut by_key = HashMap::default();
-        for (cells, change) in changes {
-            let mut encoded = Vec::new();
-            encode_row(place, key.iter().copied(), &mut Cells::new(cells), &mut encoded)?;
-            by_key.insert(encoded, change);
-        }
-        let samples: Vec<_> = by_key.keys().flatten().copied().collect();
-
-        let fields = storage.position_fields();
-        let columns = selection(&fields);
-        let source = format!(
-            "{} WHERE _version >= {} AND {} GROUP BY {} HAVING argMax(_deleted, _version) = 0",
-            self.client.table(&storage.table),
-            storage.serial,
-            key_condition(storage, &samples),
-            storage.sorting_key()
-        );
-        // Use the ID of the table's inserts, so that a stale task's insert cannot arrive after this lookup.
-        let request = Rows::request(&columns, &source).exclusive(&storage.uuid);
-        let mut rows = Rows::send(&self.client, &columns, request)
-            .await
-            .for_table(place)?;
-
-        let mut vacated = Vec::new();
-        let mut moves_partial_row = false;
-        while let Some(position) = rows.next().await.for_table(place)? {
-            let mut rest = &*position;
-            for field in &key {
-                field.data_type.split(&mut rest);
-            }
-            let change = by_key.get(&position[..position.len() - rest.len()]);
-            if change.is_some_and(|change| {
-                encode_position(storage, &fields, change).as_deref() != Some(&*position)
-            }) {
-                moves_partial_row |= matches!(change, Some(Change::Partial(..)));
-                vacated.push(position);
-            }
-        }
-
-        // An insert is atomic only within a partition. A crash could keep just the tombstone, and so lose the unchanged
-        // values.
-        if moves_partial_row && storage.layout.partitioning.is_some() {
-            self.mark([place]).await?;
-        }
-        Ok(vacated)
-    }
-
-    /// Keeps only the last row of each key, after a load whose scans may have read a row at several positions.
-    pub(crate) async fn remove_repeated_keys(&mut self, staging: &Place) -> Result<()> {
-        let storage = self.storage(staging)?;
-        if storage.key.is_empty() || !storage.is_movable() {
-            return Ok(());
-        }
-
-        let key = list(storage.fields_of(&storage.key).into_iter().map(Field::quoted));
-        let rows = storage.current_rows(&self.client);
-        let repeated = format!(
-            "{rows} ORDER BY {key}, _version DESC LIMIT 1, {} BY {key}",
-            u32::MAX
-        );
-        self.delete_rows(staging, &storage, &repeated).await
-    }
-
-    /// Writes a tombstone for each row of `source`, which is a query's text after `FROM`.
-    pub(crate) async fn delete_rows(&mut self, place: &Place, storage: &Storage, source: &str) -> Result<()> {
-        let statement = self.tombstones_sql(storage, source);
-        self.client.execute(statement).await.for_table(place)
-    }
-
-    pub(crate) fn tombstones_sql(&mut self, storage: &Storage, source: &str) -> String {
-        let columns = storage.sorting_key();
-        format!(
-            "INSERT INTO {} ({columns}, _version, _deleted) SELECT *, {}, 1 FROM (SELECT {columns} FROM {source}) WHERE {}",
-            self.client.table(&storage.table),
-            self.state.next_version(),
-            self.state.guard()
-        )
-    }
-}
-
-/// Returns the position of a change's new row, or `None` if it has no row or omits one of the values.
-fn encode_position(storage: &Storage, fields: &[&Field], change: &Change) -> Option<Vec<u8>> {
-    let (Change::Complete(row) | Change::Partial(row, _)) = change else {
-        return None;
-    };
-
-    let mut encoded = Vec::new();
-    for field in fields {
-        let mut cells = storage.fields.iter().zip(Cells::new(row));
-        let (_, cell) = cells.find(|(own, cell)| own.id == field.id && *cell != Cell::Unchanged)?;
-        field.data_type.encode(cell.value(), &mut encoded)?;
-    }
-    Some(encoded)
 }

@@ -21,16 +21,12 @@ use serde::{Deserialize, Serialize};
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::cells::Cells;
 use towpath_copy::keys::CASTS;
-use towpath_copy::sink::{Place, Role};
 
 use super::{Field, Storage, index_name};
-use crate::catalog::{Catalog, Columns};
 use crate::client::Client;
 use crate::errors::{RequestError, Result};
-use crate::history;
-use crate::numbers::{CHECKED_PRECISION, DEFAULT_SCALE, MAX_PRECISION, MEDIUM_PRECISION};
-use crate::session::Session;
 use crate::sql::list;
+use crate::types::{CHECKED_PRECISION, DEFAULT_SCALE, MAX_PRECISION, MEDIUM_PRECISION};
 use crate::values::{ColumnType, Scalar};
 
 /// The largest scale that a view shows regardless of the values.
@@ -238,7 +234,7 @@ impl Storage {
     }
 
     /// Returns the digits of the fields for which `rows` need more.
-    fn excess(&self, rows: &[&Bytes]) -> DigitsById {
+    pub(crate) fn excess(&self, rows: &[&Bytes]) -> DigitsById {
         let mut needed = DigitsById::new();
         if self.fields.iter().all(|field| field.digits.is_none()) {
             return needed;
@@ -257,48 +253,6 @@ impl Storage {
             }
         }
         needed
-    }
-}
-
-impl Session {
-    /// Prepares a table's views for these rows. It may store the state, so call it before planning any insert.
-    pub(crate) async fn make_room(&mut self, place: &Place, rows: &[&Bytes]) -> Result<()> {
-        let needed = self.storage(place)?.excess(rows);
-        if needed.is_empty() {
-            return Ok(());
-        }
-
-        // Flush first, because writing the state would fail the guards of the inserts in flight.
-        self.flush().await?;
-        self.state.widen(place.mark(), &needed).await?;
-        self.apply_switches().await?;
-
-        if history::is_kept(place)
-            && let Some(storage) = self.state.committed_storage(place.mark())
-        {
-            let catalog = Catalog::read(&self.client).await?;
-            let columns = Columns::read(&self.client, &self.client.storage_database).await?;
-            // The next inspection reports a failure.
-            self.check_history(place, storage, &catalog, &columns).await?;
-        }
-        Ok(())
-    }
-
-    /// Measures the fields whose digits are unknown, because the storage was written without tracking them.
-    pub(crate) async fn measure_unknown_digits(&mut self, tables: &[Place]) -> Result<()> {
-        for place in tables.iter().filter(|place| place.role == Role::Visible) {
-            let Some(storage) = self.state.storage(place.mark()) else {
-                continue;
-            };
-            let unknown = storage.fields.iter().filter(|field| field.digits.is_none());
-            let values = unknown.map(|field| (field, field.quoted())).collect();
-            let needed = measure(&self.client, &storage.table, values).await?;
-            if !needed.is_empty() {
-                self.state.widen(place.mark(), &needed).await?;
-                self.apply_switches().await?;
-            }
-        }
-        Ok(())
     }
 }
 

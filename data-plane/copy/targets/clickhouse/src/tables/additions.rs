@@ -8,7 +8,7 @@ use towpath_copy::sink::{FaultKind, Place};
 use crate::catalog::Catalog;
 use crate::client::Client;
 use crate::errors::{ForTable, RequestError, Result};
-use crate::settings::LAYOUTS;
+use crate::layouts::LAYOUTS;
 use crate::sql::{identifier, list, literal};
 use crate::storage::Storage;
 use crate::storage::positions::TTL_START;

@@ -3,33 +3,35 @@
 use towpath_copy::messages::Column;
 use towpath_copy::sink::{Alteration, TableFault};
 
-use crate::dialect::{column_type, unused_name};
 use crate::errors::{ForTable, Result, diverged};
-use crate::session::Session;
+use crate::names::unused_name;
 use crate::storage::{Field, Storage};
+use crate::types::column_type;
 use crate::values::Scalar;
+use crate::writer::Writer;
 
-impl Session {
-    pub(crate) async fn alter(&mut self, alterations: &[Alteration]) -> Result<()> {
-        // Plan all tables before marking any, because a fault after a table is marked forces that table to reload.
-        let mut plans = Vec::new();
-        for alteration in alterations {
-            plans.push(plan(&*self.storage(&alteration.place)?, alteration)?);
-        }
-        for (Alteration { place, .. }, (storage, clauses)) in alterations.iter().zip(plans) {
-            if !clauses.is_empty() {
-                self.mark([place]).await?;
-                let statement = format!(
-                    "ALTER TABLE {} {}",
-                    self.client.table(&storage.table),
-                    clauses.join(", ")
-                );
-                self.client.execute(statement).await.for_table(place)?;
-            }
-            self.state.set_storage(place.mark(), Some(storage));
-        }
-        Ok(())
+pub(crate) async fn alter(writer: &mut Writer, alterations: &[Alteration]) -> Result<()> {
+    // Plan all tables before marking any, because a fault after a table is marked forces that table to reload.
+    let mut plans = Vec::new();
+    for alteration in alterations {
+        plans.push(plan(
+            &*writer.state.require_storage(&alteration.place)?,
+            alteration,
+        )?);
     }
+    for (Alteration { place, .. }, (storage, clauses)) in alterations.iter().zip(plans) {
+        if !clauses.is_empty() {
+            writer.mark([place]).await?;
+            let statement = format!(
+                "ALTER TABLE {} {}",
+                writer.client.table(&storage.table),
+                clauses.join(", ")
+            );
+            writer.client.execute(statement).await.for_table(place)?;
+        }
+        writer.state.set_storage(place.mark(), Some(storage));
+    }
+    Ok(())
 }
 
 /// Returns the new description, and the clauses of the `ALTER TABLE`.

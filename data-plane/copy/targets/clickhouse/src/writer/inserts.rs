@@ -13,12 +13,10 @@ use towpath_copy::sink::{FaultKind, Place, TableFault};
 
 use crate::client::{Client, Request};
 use crate::errors::{EMPTIED, EXPIRED_ROW, MISSING_ROW, Result, diverged, guard};
-use crate::history;
 use crate::lookup::key_condition;
-use crate::session::Session;
 use crate::sql::{list, literal};
 use crate::state::State;
-use crate::storage::{Field, Storage};
+use crate::storage::{Field, Storage, history};
 
 /// What an insert does to one key.
 #[derive(Clone)]
@@ -39,7 +37,7 @@ pub(crate) struct Origin {
 }
 
 pub(crate) struct Insert<'a> {
-    place: &'a Place,
+    pub(super) place: &'a Place,
     storage: &'a Storage,
     request: Request,
     /// Whether the server will certainly store a row.
@@ -65,13 +63,13 @@ struct Join<'a> {
 }
 
 impl<'a> Insert<'a> {
-    pub(crate) fn new(session: &mut Session, place: &'a Place, storage: &'a Storage) -> Self {
-        let request = Statement::new(session, place, storage).into_request(&session.client, &storage.table);
+    pub(crate) fn new(state: &mut State, place: &'a Place, storage: &'a Storage) -> Self {
+        let request = Statement::new(state, place, storage).into_request(&state.client, &storage.table);
         Self::resume(place, storage, request)
     }
 
     /// Continues the insert that [`Self::suspend`] has returned.
-    pub(crate) fn resume(place: &'a Place, storage: &'a Storage, request: Request) -> Self {
+    pub(super) fn resume(place: &'a Place, storage: &'a Storage, request: Request) -> Self {
         Self {
             place,
             storage,
@@ -81,31 +79,31 @@ impl<'a> Insert<'a> {
     }
 
     /// Returns the unsent request of an insert from [`Self::new`].
-    pub(crate) fn suspend(self) -> Request {
+    pub(super) fn suspend(self) -> Request {
         self.request
     }
 
     /// `vacated` has the old positions of a [movable](Storage::is_movable) table's rows.
     pub(crate) fn from_changes(
-        session: &mut Session,
+        state: &mut State,
         place: &'a Place,
         storage: &'a Storage,
         changes: &HashMap<Bytes, Change>,
         vacated: &[Bytes],
     ) -> Result<Self, TableFault> {
-        let mut statement = Statement::new(session, place, storage);
+        let mut statement = Statement::new(state, place, storage);
         let join = Join::plan(place, storage, changes.values())?;
         if let Some(join) = &join {
             // The stored row is not needed if the new one has expired.
             let is_needed = storage.unexpired("_new").unwrap_or_else(|| "true".to_owned());
             join.extend(
                 &mut statement,
-                &session.client,
+                &state.client,
                 storage,
                 &format!("_is_required AND {is_needed}"),
             );
         }
-        let mut request = statement.into_request(&session.client, &storage.table);
+        let mut request = statement.into_request(&state.client, &storage.table);
         let is_movable = storage.is_movable();
         if is_movable {
             request = request.exclusive(&storage.uuid);
@@ -172,47 +170,45 @@ impl<'a> Insert<'a> {
         out.extend(number.to_le_bytes());
     }
 
-    pub(crate) fn row_bytes(&self) -> usize {
+    pub(super) fn row_bytes(&self) -> usize {
         self.request.row_bytes()
     }
 
-    /// Sends the insert, unless it is empty. Does not wait for the response.
-    pub(crate) async fn start(mut self, session: &mut Session) -> Result<()> {
+    /// Returns the request to send, unless the insert is empty.
+    pub(super) fn finish(mut self, state: &mut State) -> Option<Request> {
         if self.row_bytes() == 0 {
-            return Ok(());
+            return None;
         }
-        let may_become_empty =
-            self.storage.layout.expiry.is_some() || session.cleanup.is_cleaning(self.storage);
+
+        let may_become_empty = self.storage.layout.expiry.is_some() || state.is_cleaning(self.storage);
         if self.adds_rows && !self.storage.has_rows && !may_become_empty {
-            session
-                .state
-                .update(self.place.mark(), |storage| storage.has_rows = true);
+            state.update(self.place.mark(), |storage| storage.has_rows = true);
             // A small table may never be merged. If only some tables of a query have statistics, 26.7 orders their joins
             // as cross joins.
             self.request = self.request.with_statistics();
         }
-        session.start_insert(self.place, self.request).await
+        Some(self.request)
     }
 }
 
 /// Returns the insert that adds the `deleted` rows to the table's history. `numbers` has each keyless row's `_row`.
 pub(crate) fn history_insert(
-    session: &mut Session,
+    state: &mut State,
     place: &Place,
     storage: &Storage,
     deleted: &[Change],
     numbers: &[u64],
 ) -> Result<Request, TableFault> {
-    let mut statement = Statement::new(session, place, storage);
+    let mut statement = Statement::new(state, place, storage);
     let join = Join::plan(place, storage, deleted)?;
     if let Some(join) = &join {
-        join.extend(&mut statement, &session.client, storage, "false");
+        join.extend(&mut statement, &state.client, storage, "false");
 
         // Only a row that no earlier change has touched takes even its key from the stored row. If that row is from an
         // interrupted attempt, the attempt has recorded this delete, and then inserted the key again.
         let mut kept = join.kept.iter();
         if let Some(at) = kept.find(|at| storage.key.contains(&storage.fields[**at].id)) {
-            let is_current = session.state.is_not_abandoned("_old._version");
+            let is_current = state.is_not_abandoned("_old._version");
             statement
                 .conditions
                 .push(format!("(NOT _keeps_{at} OR {is_current})"));
@@ -221,7 +217,7 @@ pub(crate) fn history_insert(
     let values = statement.outputs.drain(..).take(storage.fields.len());
     let values: Vec<_> = values.map(|(_, value)| value).collect();
     statement.outputs = history::outputs(storage, values, "_new");
-    let mut request = statement.into_request(&session.client, &history::table_name(storage));
+    let mut request = statement.into_request(&state.client, &history::table_name(storage));
 
     let out = &mut request.body;
     for (index, change) in deleted.iter().enumerate() {
@@ -241,7 +237,7 @@ pub(crate) fn history_insert(
 }
 
 impl Statement {
-    fn new(session: &mut Session, place: &Place, storage: &Storage) -> Self {
+    fn new(state: &mut State, place: &Place, storage: &Storage) -> Self {
         let mut inputs = vec!["_deleted UInt8".to_owned()];
         inputs.extend(storage.fields.iter().map(Field::declaration));
         let mut names: Vec<_> = storage.fields.iter().map(Field::quoted).collect();
@@ -255,26 +251,22 @@ impl Statement {
             .iter()
             .map(|name| (name.clone(), format!("_new.{name}")))
             .collect();
-        let mut version = session.state.next_version().to_string();
+        let mut version = state.next_version().to_string();
         if storage.is_movable() && !storage.key.is_empty() {
             // Give tombstones the lower version, because a row with unchanged values may keep the position that it seems
             // to vacate.
-            version = format!("{} - _new._deleted", session.state.next_version());
+            version = format!("{} - _new._deleted", state.next_version());
         }
         outputs.push(("_version".to_owned(), version));
 
-        let mut conditions = vec![session.state.guard()];
+        let mut conditions = vec![state.guard()];
         // Fail the insert if a storage that had rows is now empty. Otherwise the insert would hide a user's truncation
         // from the next inspection.
-        if session
-            .state
+        if state
             .committed_storage(place.mark())
             .is_some_and(|committed| committed.has_rows)
         {
-            let is_empty = format!(
-                "(SELECT count() FROM {}) = 0",
-                session.client.table(&storage.table)
-            );
+            let is_empty = format!("(SELECT count() FROM {}) = 0", state.client.table(&storage.table));
             conditions.push(guard(&is_empty, EMPTIED));
         }
 
