@@ -42,7 +42,7 @@ impl<'a> Documents<'a> {
             if self.printed > 0 {
                 self.printer.document("---");
             }
-            let text = serde_yaml_ng::to_string(&yaml(value)).expect("a tree of plain values can be written");
+            let text = yaml_serde::to_string(&yaml(value)).expect("a tree of plain values can be written");
             self.printer.document(text.trim_end());
         } else {
             self.printer.document(&pretty_json(&value));
@@ -92,8 +92,8 @@ impl<'a> Outcomes<'a> {
 
 /// Converts JSON to YAML explicitly, because `serde_json` stores numbers as text that only its own serializer
 /// understands.
-fn yaml(value: Value) -> serde_yaml_ng::Value {
-    use serde_yaml_ng::Value as Yaml;
+fn yaml(value: Value) -> yaml_serde::Value {
+    use yaml_serde::Value as Yaml;
     match value {
         Value::Null => Yaml::Null,
         Value::Bool(value) => Yaml::Bool(value),
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn yaml_output_preserves_number_and_string_types() {
         let value: Value = serde_json::from_str(r#"{"a":1,"b":"1","c":-2,"d":1.5,"e":[null,true]}"#).unwrap();
-        let text = serde_yaml_ng::to_string(&yaml(value)).unwrap();
+        let text = yaml_serde::to_string(&yaml(value)).unwrap();
         assert_eq!(text, "a: 1\nb: '1'\nc: -2\nd: 1.5\ne:\n- null\n- true\n");
     }
 }

@@ -25,7 +25,7 @@ pub(crate) enum DocumentError {
     #[error("{origin} is not valid YAML")]
     Yaml {
         origin: String,
-        source: serde_yaml_ng::Error,
+        source: yaml_serde::Error,
     },
     #[error("{origin} is not a valid properties file")]
     Properties { origin: String, source: PropertiesError },

@@ -5,14 +5,14 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
-use serde_yaml_ng::Value as Yaml;
+use yaml_serde::Value as Yaml;
 
 const MERGE_KEY: &str = "<<";
 
 /// Returns the documents that are not empty. Each is parsed twice, because the parser returns a scalar's original text
 /// only to a caller that already knows that a scalar comes next.
-pub(super) fn parse(text: &str) -> Result<Vec<Value>, serde_yaml_ng::Error> {
-    let documents = || serde_yaml_ng::Deserializer::from_str(text);
+pub(super) fn parse(text: &str) -> Result<Vec<Value>, yaml_serde::Error> {
+    let documents = || yaml_serde::Deserializer::from_str(text);
     let mut values = Vec::new();
     for (first, second) in documents().zip(documents()) {
         let shape = Yaml::deserialize(first)?;

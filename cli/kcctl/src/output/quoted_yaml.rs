@@ -1,5 +1,5 @@
 //! Writes YAML with every string value in quotes. `kubectl` reads YAML 1.1, in which `no`, `on` and `1_000` are not
-//! strings, but `serde_yaml_ng` quotes only what YAML 1.2 requires.
+//! strings, but `yaml_serde` quotes only what YAML 1.2 requires.
 
 use serde_json::Value;
 
@@ -57,7 +57,7 @@ mod tests {
         #[test]
         fn quoted_yaml_preserves_any_key_and_value(key in TEXT, value in TEXT) {
             let object = json!({"config": {key: value}});
-            let parsed: Value = serde_yaml_ng::from_str(&lines(&object).join("\n")).unwrap();
+            let parsed: Value = yaml_serde::from_str(&lines(&object).join("\n")).unwrap();
             prop_assert_eq!(parsed, object);
         }
     }

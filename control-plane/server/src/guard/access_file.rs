@@ -135,8 +135,8 @@ impl Access {
     /// Parses the file's text. Relative paths are resolved against `folder`.
     fn parse(text: &str, folder: &Path) -> Result<Self, String> {
         // Parse as untyped YAML first, because only that pass detects a user that is listed twice.
-        serde_yaml_ng::from_str::<serde_yaml_ng::Value>(text).map_err(without_value)?;
-        let file: AccessFile = serde_yaml_ng::from_str(text).map_err(without_value)?;
+        yaml_serde::from_str::<yaml_serde::Value>(text).map_err(without_value)?;
+        let file: AccessFile = yaml_serde::from_str(text).map_err(without_value)?;
         if file.users.is_empty() && file.oidc.is_none() {
             return Err("nobody could log in: add `users` or `oidc`".to_owned());
         }
@@ -183,7 +183,7 @@ impl Access {
 
 /// Formats the error without the offending value. serde quotes a value of the wrong type, and in `alice: s3cret` that
 /// value is a password.
-fn without_value(error: serde_yaml_ng::Error) -> String {
+fn without_value(error: yaml_serde::Error) -> String {
     let text = error.to_string();
     match (text.split_once("invalid type: "), text.rsplit_once(", expected ")) {
         (Some((key, _)), Some((_, expected))) => format!("{key}expected {expected}"),

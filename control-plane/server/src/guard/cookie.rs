@@ -176,7 +176,7 @@ mod tests {
     fn cookies(key: &str) -> (Cookies, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("key"), key).unwrap();
-        let settings = serde_yaml_ng::from_str("{key_file: key, minutes: 2}").unwrap();
+        let settings = yaml_serde::from_str("{key_file: key, minutes: 2}").unwrap();
         (Cookies::new(&settings, folder.path()).unwrap(), folder)
     }
 

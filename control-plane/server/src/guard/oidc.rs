@@ -50,16 +50,16 @@ pub(super) struct OidcSettings {
 
 /// A setting that is a string or a list of strings.
 #[derive(Deserialize)]
-#[serde(try_from = "serde_yaml_ng::Value")]
+#[serde(try_from = "yaml_serde::Value")]
 struct OneOrMore(Vec<String>);
 
-impl TryFrom<serde_yaml_ng::Value> for OneOrMore {
+impl TryFrom<yaml_serde::Value> for OneOrMore {
     type Error = &'static str;
 
-    fn try_from(value: serde_yaml_ng::Value) -> Result<Self, Self::Error> {
-        let text = |item: &serde_yaml_ng::Value| match item {
+    fn try_from(value: yaml_serde::Value) -> Result<Self, Self::Error> {
+        let text = |item: &yaml_serde::Value| match item {
             // Some providers have numeric client ids.
-            serde_yaml_ng::Value::Number(number) => Some(number.to_string()),
+            yaml_serde::Value::Number(number) => Some(number.to_string()),
             other => other.as_str().map(str::to_owned),
         };
         let items = value

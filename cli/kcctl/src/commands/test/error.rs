@@ -16,7 +16,7 @@ pub(super) enum TestError {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error(transparent)]
-    Yaml(#[from] serde_yaml_ng::Error),
+    Yaml(#[from] yaml_serde::Error),
     #[error(transparent)]
     Connector(Box<CommandError>),
     #[error("`connector` must be a file with one connector, but it has {0}")]

@@ -40,7 +40,7 @@ impl TestFile {
         let file = match serde_json::from_str(&text) {
             Ok(json) => Self::from_json(json)?,
             Err(error) if has_extension(path, "json") => return Err(error.into()),
-            Err(_) => serde_yaml_ng::from_str(&text)?,
+            Err(_) => yaml_serde::from_str(&text)?,
         };
         if file.cases.is_empty() {
             return Err(TestError::NoCases);

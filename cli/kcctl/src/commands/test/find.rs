@@ -52,10 +52,8 @@ fn is_test(path: &Path) -> Result<bool, TestError> {
         return Ok(true);
     }
     let text = read_text(path)?;
-    Ok(match serde_yaml_ng::from_str::<serde_yaml_ng::Value>(&text) {
-        Ok(document) => document
-            .get("cases")
-            .is_some_and(serde_yaml_ng::Value::is_sequence),
+    Ok(match yaml_serde::from_str::<yaml_serde::Value>(&text) {
+        Ok(document) => document.get("cases").is_some_and(yaml_serde::Value::is_sequence),
         Err(_) => text.contains("\"cases\"") || text.lines().any(|line| line.starts_with("cases:")),
     })
 }

@@ -342,7 +342,7 @@ mod tests {
     fn login_attempt_expires_and_cannot_be_extended() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("key"), "k".repeat(32)).unwrap();
-        let settings = serde_yaml_ng::from_str("key_file: key").unwrap();
+        let settings = yaml_serde::from_str("key_file: key").unwrap();
         let key = Cookies::new(&settings, folder.path()).unwrap().key();
         let callback = |attempt: &str| Callback {
             redirect_url: "url".to_owned(),

@@ -79,7 +79,7 @@ impl Provider {
         let url = format!("{}/keys", self.server.url);
         let settings =
             json!({"issuer": "idp", "audience": "towpath", "jwks_url": url, "groups": {"ops": ["admin"]}});
-        let settings = serde_yaml_ng::from_str(&merged(settings, changes).to_string()).unwrap();
+        let settings = yaml_serde::from_str(&merged(settings, changes).to_string()).unwrap();
         Oidc::new(settings, Path::new("")).unwrap()
     }
 
