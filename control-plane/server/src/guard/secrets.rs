@@ -142,7 +142,7 @@ impl TokenHash {
 
     pub(super) fn from_token(token: &str) -> Self {
         let hash = digest::digest(&digest::SHA256, token.as_bytes());
-        Self(hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
+        Self(hex::encode(hash))
     }
 }
 

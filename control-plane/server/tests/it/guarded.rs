@@ -264,7 +264,7 @@ fn account(name: &str, role: &str) -> Value {
         &mut hash,
     );
     let token = digest::digest(&digest::SHA256, format!("{name}-token").as_bytes());
-    let token: String = token.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let token = hex::encode(token);
     json!({
         "password": format!("pbkdf2-sha256:1:c2FsdA:{}", STANDARD_NO_PAD.encode(hash)),
         "token": format!("sha256:{token}"),

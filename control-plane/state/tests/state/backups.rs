@@ -75,7 +75,7 @@ fn with_content(content: &str) -> Vec<u8> {
         "towpath_backup": 1,
         "revision": 1,
         "bytes": content.len(),
-        "sha256": digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
+        "sha256": hex::encode(digest),
     });
     format!("{header}\n{content}").into_bytes()
 }

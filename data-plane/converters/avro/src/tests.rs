@@ -60,14 +60,8 @@ fn message(error: &ConnectorError) -> String {
     towpath_connect::error::Chain(error).to_string()
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn from_hex(text: &str) -> Bytes {
-    let digits: Vec<char> = text.chars().collect();
-    let byte = |pair: &[char]| u8::from_str_radix(&pair.iter().collect::<String>(), 16).unwrap();
-    digits.chunks(2).map(byte).collect()
+    hex::decode(text).unwrap().into()
 }
 
 #[test]
@@ -109,7 +103,7 @@ fn union_value_keeps_its_branch_in_a_round_trip() {
     for bytes in ["000242", "020207", "0402", "0607"] {
         let read = read_by(&union, &from_hex(bytes), &settings).unwrap();
         let again = written(read.schema.as_ref(), &read.value, &settings).unwrap();
-        assert_eq!(hex(&again), bytes);
+        assert_eq!(hex::encode(&again), bytes);
     }
 }
 
@@ -135,5 +129,5 @@ fn fixed_decimals_of_different_sizes_and_scales_round_trip() {
     );
     let read = read_by(&schema, &from_hex("0704d2"), &settings("")).unwrap();
     let again = written(read.schema.as_ref(), &read.value, &settings("")).unwrap();
-    assert_eq!(hex(&again), "070404d2");
+    assert_eq!(hex::encode(&again), "070404d2");
 }

@@ -58,13 +58,7 @@ impl Case {
     }
 
     fn bytes(&self) -> Bytes {
-        let digits = self.text("hex").as_bytes().chunks(2);
-        digits
-            .map(|pair| {
-                let pair = std::str::from_utf8(pair).expect("ASCII");
-                u8::from_str_radix(pair, 16).expect("hexadecimal digits")
-            })
-            .collect()
+        hex::decode(self.text("hex")).expect("hexadecimal digits").into()
     }
 
     /// Returns the case's schema as a registry would.
@@ -198,7 +192,7 @@ fn recursive_messages_are_read_up_to_the_recursion_limit() {
     };
 
     let json = |depth: usize, message: Bytes| {
-        let hex: String = message.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(message);
         let case = serde_json::json!({"text": text, "message": "A", "hex": hex});
         read(&Case(case)).map(|read| (depth, java_text::to_string(&read.value)))
     };

@@ -147,11 +147,7 @@ fn cluster(worker: &ConfigMap, host: &str) -> String {
         hash.update(host.trim());
     }
 
-    hash.finalize()
-        .iter()
-        .take(4)
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(&hash.finalize()[..4])
 }
 
 /// Builds the instance id. It includes the connector name and cluster suffix, because connectors can share a group.

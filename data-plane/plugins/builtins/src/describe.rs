@@ -59,10 +59,7 @@ pub(crate) fn value(v: &Value) -> String {
         Value::Float64(n) => format!("f64:{}", java_text::float64(*n)),
         Value::Boolean(b) => b.to_string(),
         Value::String(text) => quoted(text),
-        Value::Bytes(bytes) => {
-            let hex: String = bytes.iter().map(|b| format!("{b:02x}")).collect();
-            format!("bytes:{hex}")
-        }
+        Value::Bytes(bytes) => format!("bytes:{}", hex::encode(bytes)),
         Value::Decimal(n) => format!("dec:{n}"),
         Value::Instant(millis) => format!("date:{millis}"),
         Value::Array(elements) => {

@@ -38,7 +38,9 @@ impl CannedAcl {
     /// Adds the header and signs the request again, because the signature must cover it.
     async fn add_to(&self, request: &mut HttpRequest) -> object_store::Result<()> {
         let headers = request.headers_mut();
-        let digest = headers.get("x-amz-content-sha256").and_then(decode_hex);
+        let digest = headers
+            .get("x-amz-content-sha256")
+            .and_then(|text| hex::decode(text).ok());
         headers.insert("x-amz-acl", HeaderValue::from_static(self.name));
         let credential = self.credentials.get_credential().await?;
         AwsAuthorizer::new(&credential, "s3", &self.region).try_authorize(request, digest.as_deref())
@@ -64,9 +66,4 @@ impl HttpService for CannedAcl {
         }
         self.transport.call(request).await
     }
-}
-
-fn decode_hex(text: &HeaderValue) -> Option<Vec<u8>> {
-    let byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
-    text.as_bytes().chunks(2).map(byte).collect()
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use towpath_builtins::converters::JsonConverter;
 use towpath_connect::{ConfigMap, Converter, ConverterRole, Result, SchemaAndValue};
 
-use super::{avro, from_hex, hex, message, read_by, written};
+use super::{avro, from_hex, message, read_by, written};
 use crate::anything;
 use crate::from_connect;
 use crate::schema::{self, Json};
@@ -87,7 +87,7 @@ fn schemas_and_bytes_are_those_of_the_java_converter() {
         let Some(bytes) = rest.get(1).filter(|bytes| **bytes != "null") else {
             continue;
         };
-        let found = written(schema.as_ref(), &value, &settings).map(|bytes| hex(&bytes));
+        let found = written(schema.as_ref(), &value, &settings).map(hex::encode);
         differences.extend(compare(name, found, bytes, |found, wanted| found == wanted));
         if let Some(wanted) = rest.get(2) {
             differences.extend(compare_read(name, rest[0], bytes, config, wanted));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use towpath_connect::data::logical;
 use towpath_connect::{Map, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
 
-use super::{avro, from_hex, hex, message, read_by, settings, written};
+use super::{avro, from_hex, message, read_by, settings, written};
 use crate::anything;
 use crate::read;
 use crate::settings::{Dialect, Settings};
@@ -170,7 +170,7 @@ fn extra_fields_in_the_registered_schema_must_have_defaults() {
         .write(&value(&schema, vec![Value::Int32(5)]), &mut out)
         .map_err(ValueError::into_error)
         .unwrap();
-    assert_eq!(hex(&out), "02780a0002");
+    assert_eq!(hex::encode(&out), "02780a0002");
 
     let strict = avro(
         r#"{"type":"record","name":"a.R","fields":[{"name":"n","type":"int"},{"name":"must","type":"string"}]}"#,
@@ -248,7 +248,10 @@ fn schema_at_the_nesting_limit_does_not_overflow_the_stack() {
         })
     };
     let (schema, value) = nested(199);
-    assert_eq!(hex(&written(Some(&schema), &value, &settings).unwrap()), "0a");
+    assert_eq!(
+        hex::encode(written(Some(&schema), &value, &settings).unwrap()),
+        "0a"
+    );
     let (schema, value) = nested(200);
     let error = written(Some(&schema), &value, &settings).unwrap_err();
     assert!(message(&error).contains("nested deeper than 200 levels"));
@@ -272,7 +275,10 @@ fn top_level_bytes_have_a_length_prefix_only_with_apicurio() {
         ..Settings::default()
     };
     for (settings, bytes) in [(confluent, "010203"), (apicurio, "06010203")] {
-        assert_eq!(hex(&written(Some(&schema), &value, &settings).unwrap()), bytes);
+        assert_eq!(
+            hex::encode(written(Some(&schema), &value, &settings).unwrap()),
+            bytes
+        );
         let read = read_by(&avro("\"bytes\""), &from_hex(bytes), &settings).unwrap();
         assert_eq!(read.value, value);
     }

@@ -2,7 +2,7 @@
 
 use towpath_connect::data::java_text;
 
-use super::{avro, from_hex, hex, message, read_by, written};
+use super::{avro, from_hex, message, read_by, written};
 use crate::settings::Settings;
 
 const LIST: &str = r#"{"type":"record","name":"a.List","fields":[{"name":"next","type":["null","a.List"]}]}"#;
@@ -19,7 +19,7 @@ fn recursive_tree_round_trips() {
         let read = read_by(&avro(TREE), &from_hex(bytes), &settings).unwrap();
         assert_eq!(java_text::to_string(&read.value), expected);
         let again = written(read.schema.as_ref(), &read.value, &settings).unwrap();
-        assert_eq!(hex(&again), bytes);
+        assert_eq!(hex::encode(&again), bytes);
     }
 }
 
@@ -29,7 +29,7 @@ fn value_deeper_than_the_recursion_limit_is_rejected() {
     let nested = |depth| "02".repeat(depth) + "00";
     let deepest = read_by(&avro(LIST), &from_hex(&nested(8)), &settings).unwrap();
     let again = written(deepest.schema.as_ref(), &deepest.value, &settings).unwrap();
-    assert_eq!(hex(&again), nested(8));
+    assert_eq!(hex::encode(&again), nested(8));
 
     let error = read_by(&avro(LIST), &from_hex(&nested(9)), &settings).unwrap_err();
     assert!(

@@ -4,7 +4,7 @@ use towpath_connect::data::logical;
 use towpath_connect::{Schema, SchemaRef, Type, Value};
 
 use super::limits_and_edge_cases::{record, value};
-use super::{avro, hex, message};
+use super::{avro, message};
 use crate::settings::Settings;
 use crate::write::{self, Fit};
 
@@ -13,7 +13,7 @@ fn write(schema: &SchemaRef, value: &Value, registered: &str) -> Result<String, 
     let mut out = Vec::new();
     let written = writer.map_err(|error| message(&error))?.write(value, &mut out);
     written.map_err(|error| message(&error.into_error()))?;
-    Ok(hex(&out))
+    Ok(hex::encode(&out))
 }
 
 /// Writes a struct whose fields have these names and the values 1, 2 and so on.
@@ -50,11 +50,14 @@ fn unmatched_field_is_rejected_if_another_field_would_get_its_default() {
 #[test]
 fn integer_is_promoted_to_float_or_double_only_without_precision_loss() {
     let long = |number, registered| write(&Schema::required(Type::Int64), &Value::Int64(number), registered);
-    assert_eq!(long(-3, r#""double""#).unwrap(), hex(&(-3.0_f64).to_le_bytes()));
+    assert_eq!(
+        long(-3, r#""double""#).unwrap(),
+        hex::encode((-3.0_f64).to_le_bytes())
+    );
     assert_eq!(long(0, r#"["null","float"]"#).unwrap(), "0200000000");
     assert_eq!(
         long((1 << 24) - 1, r#""float""#).unwrap(),
-        hex(&16_777_215_f32.to_le_bytes())
+        hex::encode(16_777_215_f32.to_le_bytes())
     );
     assert!(
         long((1 << 24) + 1, r#""float""#)

@@ -11,7 +11,7 @@ fn round_trip(schema: &SchemaRef, value: &Value) -> (String, String) {
     let written = Written::new(schema, &settings).unwrap();
     let mut out = Vec::new();
     written.write(value, &mut out, &settings).unwrap();
-    let hex: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(out);
     let text = written.text.text.to_string();
     let case = serde_json::json!({"text": text, "message": written.message, "hex": hex});
     (text, java_text::to_string(&read(&Case(case)).unwrap().value))

@@ -26,7 +26,7 @@ fn written(row: &Json, options: &[(&str, &str)]) -> Case {
     written.write(&value, &mut bytes, &settings).unwrap();
 
     case["text"] = json!(&*written.text.text);
-    case["hex"] = json!(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+    case["hex"] = json!(hex::encode(bytes));
     Case(case)
 }
 

@@ -49,7 +49,7 @@ async fn schema_guid_round_trips_through_a_record_header() {
     let [(name, Some(value))] = &headers[..] else {
         panic!("{headers:?}");
     };
-    let digits: String = value.iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = hex::encode(value);
     assert_eq!(
         (&**name, digits),
         ("__value_schema_id", format!("01{}", GUID.replace('-', "")))

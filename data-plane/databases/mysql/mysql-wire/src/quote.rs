@@ -11,9 +11,5 @@ pub fn quote_literal(text: &str) -> String {
     if !text.is_empty() && !text.contains(['\\', '\0']) {
         return format!("'{}'", text.replace('\'', "''"));
     }
-    let digits = text.bytes().flat_map(|byte| [byte >> 4, byte & 15]);
-    let hex: String = digits
-        .filter_map(|digit| char::from_digit(digit.into(), 16))
-        .collect();
-    format!("_utf8mb4 X'{hex}'")
+    format!("_utf8mb4 X'{}'", hex::encode(text))
 }
