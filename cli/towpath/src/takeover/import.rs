@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
+use towpath_backoff::{Backoff, Jitter};
 use towpath_connect::ConfigMap;
 use towpath_kafka::Group;
 use towpath_kafka_api::ClientError;
@@ -18,9 +19,9 @@ use super::local::{Existing, Local};
 use super::status_topic::Statuses;
 use super::{CheckError, TakeoverArgs};
 
-/// The delay between rounds doubles from the first value to the second.
-const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// The delay between rounds.
+const RETRY_BACKOFF: Backoff =
+    Backoff::new(Duration::from_secs(1), Duration::from_secs(30)).with_jitter(Jitter::None);
 /// How often to check whether Kafka Connect's workers have left.
 const GROUP_INTERVAL: Duration = Duration::from_secs(2);
 const VERSION_HINT: &str = "pass `--import-debezium-version` or set `TOWPATH_IMPORT_DEBEZIUM_VERSION`";
@@ -82,7 +83,7 @@ impl<'a> Importer<'a> {
             return;
         };
 
-        let mut delay = MIN_RETRY_DELAY;
+        let mut backoff = RETRY_BACKOFF;
         let mut logged = String::new();
         loop {
             let outcome = if self.args.import {
@@ -102,8 +103,7 @@ impl<'a> Importer<'a> {
                 Err(error) => tracing::debug!(topic, %error, "cannot look for connectors to import"),
             }
 
-            tokio::time::sleep(delay).await;
-            delay = (delay * 2).min(MAX_RETRY_DELAY);
+            tokio::time::sleep(backoff.next_wait()).await;
         }
     }
 

@@ -10,6 +10,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
+use towpath_backoff::{Backoff, Jitter};
 use towpath_clock::now_ms;
 use towpath_connect::sink::TopicChange;
 use towpath_connect::{Pattern, SinkTaskContext, TopicPartition, TopicPartitionOffsets};
@@ -64,14 +65,14 @@ pub(super) struct Notes {
 /// succeeds.
 struct ReadBackoff {
     retry_at: Instant,
-    interval: Duration,
+    backoff: Backoff,
 }
 
 impl ReadBackoff {
     fn new(now: Instant) -> Self {
         Self {
             retry_at: now,
-            interval: RETRY_INTERVAL,
+            backoff: Backoff::new(RETRY_INTERVAL, MAX_RETRY_INTERVAL).with_jitter(Jitter::None),
         }
     }
 
@@ -80,12 +81,10 @@ impl ReadBackoff {
     }
 
     fn note_read(&mut self, now: Instant, has_succeeded: bool) {
-        self.retry_at = now + self.interval;
-        self.interval = if has_succeeded {
-            RETRY_INTERVAL
-        } else {
-            MAX_RETRY_INTERVAL.min(self.interval * 2)
-        };
+        self.retry_at = now + self.backoff.next_wait();
+        if has_succeeded {
+            self.backoff.reset();
+        }
     }
 }
 

@@ -7,14 +7,16 @@
 
 use std::time::{Duration, Instant};
 
+use towpath_backoff::{Backoff, Jitter};
+
 /// The period over which a task is measured.
 const PERIOD: Duration = Duration::from_millis(200);
 /// Helpers are tried if the conversions take at least `1 / LEAST_PART` of the time.
 const LEAST_PART: u32 = 4;
 const LEAST_SPEEDUP: f64 = 1.1;
-/// The initial delay before helpers are tried again after they brought no speedup. It doubles after each failed trial.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// The delay before helpers are tried again after they brought no speedup.
+const TRIAL_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(500), Duration::from_secs(30)).with_jitter(Jitter::None);
 
 pub(super) struct Demand {
     since: Instant,
@@ -24,7 +26,7 @@ pub(super) struct Demand {
     /// The task's records per second before helpers started, and the moving average since then. `None` without helpers.
     rates: Option<(f64, Option<f64>)>,
     next_trial: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Demand {
@@ -35,7 +37,7 @@ impl Demand {
             converting: Duration::ZERO,
             rates: None,
             next_trial: now,
-            pause: FIRST_PAUSE,
+            backoff: TRIAL_BACKOFF,
         }
     }
 
@@ -65,11 +67,10 @@ impl Demand {
 
     fn judge(&mut self, alone: f64, helped: f64, now: Instant) -> Option<(f64, Option<f64>)> {
         if helped >= alone * LEAST_SPEEDUP {
-            self.pause = FIRST_PAUSE;
+            self.backoff.reset();
             return Some((alone, Some(helped)));
         }
-        self.next_trial = now + self.pause;
-        self.pause = LONGEST_PAUSE.min(self.pause * 2);
+        self.next_trial = now + self.backoff.next_wait();
         None
     }
 }

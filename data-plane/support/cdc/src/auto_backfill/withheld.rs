@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use towpath_connect::{Finding, FindingKind, Severity};
+use towpath_connector_kit::{Backoff, Jitter};
 
 use super::Extent;
 use crate::requests::Collection;
@@ -167,9 +168,8 @@ impl Withheld {
 
     pub(super) fn is_retry_due(&self, table: &str, interval: Duration) -> bool {
         let failures = self.tables.get(table).and_then(|entry| entry.failures);
-        failures.is_none_or(|(count, at)| {
-            at.elapsed() >= interval.saturating_mul(2_u32.saturating_pow(count - 1).min(MAX_BACKOFF))
-        })
+        let backoff = Backoff::new(interval, interval.saturating_mul(MAX_BACKOFF)).with_jitter(Jitter::None);
+        failures.is_none_or(|(count, at)| at.elapsed() >= backoff.wait_after(count - 1))
     }
 
     pub(super) fn needs_trial(&self, table: &str) -> bool {

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use towpath_connector_kit::{Backoff, Jitter};
 
 use crate::java_key::{self, JavaType};
 
 /// The maximum number of attempts at one chunk. With the delays between them, they take about four minutes.
 const MAX_ATTEMPTS: u32 = 10;
 pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Backoff =
+    Backoff::new(Duration::from_secs(1), MAX_RETRY_DELAY).with_jitter(Jitter::None);
 const LOCK_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The position in the table that is being read. Keys are the text of their columns.
@@ -116,7 +119,7 @@ impl Cursor {
             return None;
         }
 
-        let delay = Duration::from_secs(1 << self.failures).min(MAX_RETRY_DELAY);
+        let delay = RETRY_BACKOFF.wait_after(self.failures);
         self.failures += 1;
         self.retry_at = Some(Instant::now() + delay);
         Some(delay)

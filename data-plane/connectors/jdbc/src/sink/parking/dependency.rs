@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_connect::{Finding, FindingKind, Severity, TopicPartition};
+use towpath_connector_kit::{Backoff, Jitter};
 use towpath_sql_client::table::TableId;
 
 use crate::sink::retries::Retries;
@@ -28,7 +29,7 @@ pub(super) struct Dependency {
     since_ms: i64,
     /// `None` until the attempt that has found the dependency has ended.
     retry_at: Option<Instant>,
-    max_pause: Duration,
+    backoff: Backoff,
     cause: String,
 }
 
@@ -41,7 +42,7 @@ impl Dependency {
             since: Instant::now(),
             since_ms: towpath_clock::now_ms(),
             retry_at: None,
-            max_pause,
+            backoff: Backoff::new(FIRST_PAUSE, max_pause).with_jitter(Jitter::None),
             cause: String::new(),
         }
     }
@@ -66,9 +67,8 @@ impl Dependency {
             self.since_ms = towpath_clock::now_ms();
         }
 
-        let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.retries.count()));
-        self.retry_at
-            .get_or_insert_with(|| Instant::now() + pause.min(self.max_pause));
+        let pause = self.backoff.wait_after(self.retries.count());
+        self.retry_at.get_or_insert_with(|| Instant::now() + pause);
 
         // Retries count only once the other partitions have delivered what they had when the wait began.
         if has_held_topics || oldest_ms.is_some_and(|oldest_ms| oldest_ms < self.since_ms) {
