@@ -38,6 +38,7 @@ mod startup;
 mod storage;
 mod tenants;
 mod traces;
+mod upgrade;
 mod verifications;
 
 pub use args::{NodeArgs, ResolvedSettings, SettingsError};

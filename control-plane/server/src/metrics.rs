@@ -106,6 +106,9 @@ impl Metrics {
         gauge(out, "towpath_members", "Control plane nodes", length(members));
         let help = "Nodes that count toward the quorum";
         gauge(out, "towpath_voting_members", help, length(voters));
+        let protocol = self.store.read_local(ClusterState::protocol);
+        let help = "The cluster's protocol, which rises when an upgrade is complete";
+        gauge(out, "towpath_cluster_protocol", help, protocol.get().into());
 
         let units = self.store.read_local(Units::from_state);
         units.write(out);

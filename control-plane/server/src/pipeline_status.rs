@@ -15,10 +15,10 @@ use towpath_raft::{ClusterStore, Reads as _};
 use towpath_state::{ClusterState, Connector};
 use towpath_telemetry::metrics::{Kind, Samples, length};
 use towpath_types::{ConnectorName, TargetState, UnitId, UnitState, WorkerId};
+use towpath_wire::v1;
 use towpath_wire::v1::reported_table::State;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use self::progress::{Positions, Progress, Version};
 use crate::clock::now_ms;
@@ -112,7 +112,7 @@ impl Link {
     /// the target has the rows.
     pub(crate) async fn describe(&self, directory: &Directory, target: &mut v1::PipelineTarget) {
         let Some(capture) = self.sample(directory, true).await else {
-            let error = self.unsupported(directory);
+            let error = self.unsupported();
             let activity = error.as_deref().unwrap_or("waiting for the connectors to run");
             target.activity = Some(activity.to_owned());
             target.is_complete = false;
@@ -164,25 +164,14 @@ impl Link {
         (self.is_default_format() && has_started(&self.source) && has_started(&self.sink)).then_some(version)
     }
 
-    fn unsupported(&self, directory: &Directory) -> Option<String> {
-        if self.source.runs_in_java() {
-            return Some("the progress is unknown, because the source runs in Java".to_owned());
-        }
-        let instance = self.sink.unit.holder.as_ref().map(|holder| &holder.worker);
-        let workers = task_workers(&[&self.source, &self.sink])
-            .into_iter()
-            .chain(instance);
-        let mut sessions = workers.filter_map(|worker| directory.session(worker));
-        let old = sessions.find(|session| !session.offer.supports(features::PIPELINE_STATUS))?;
-        Some(format!(
-            "the progress is unknown until worker \"{}\" is upgraded",
-            old.reporter.worker
-        ))
+    fn unsupported(&self) -> Option<String> {
+        let reason = "the progress is unknown, because the source runs in Java";
+        self.source.runs_in_java().then(|| reason.to_owned())
     }
 
     /// Reads the tasks' positions, and returns the source's status.
     async fn sample(&self, directory: &Directory, with_tables: bool) -> Option<v1::CaptureStatus> {
-        let version = self.version().filter(|_| self.unsupported(directory).is_none())?;
+        let version = self.version().filter(|_| self.unsupported().is_none())?;
         let request = Request::CheckPositions(v1::CheckPositions {
             connectors: vec![self.source_name.to_string(), self.sink_name.to_string()],
             with_tables,
@@ -238,8 +227,7 @@ impl Link {
         let is_due = |progress: &mut Progress| {
             progress.needs_offsets(self.version()) && progress.take_turn(OFFSETS_INTERVAL)
         };
-        if !self.is_blocked && self.unsupported(directory).is_none() && self.with_progress(directory, is_due)
-        {
+        if !self.is_blocked && self.unsupported().is_none() && self.with_progress(directory, is_due) {
             self.read_offsets(directory).await;
         }
     }

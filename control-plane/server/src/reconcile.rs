@@ -17,6 +17,7 @@ use towpath_types::{Chain, Revision};
 
 use crate::clock::{automatic_origin, sleep_until};
 use crate::sessions::Directory;
+use crate::upgrade;
 
 /// The loop runs at least this often, even without changes.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -156,6 +157,8 @@ impl Reconciler {
                 Ok(_) | Err(_) => self.directory.forget(&from),
             }
         }
+
+        upgrade::finish(&*self.store, &self.directory).await?;
 
         for command in self.plan() {
             if let Err(refusal) = self.store.propose(command).await? {

@@ -5,7 +5,6 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use towpath_types::copy::{EMBED, EMBED_ONLY, LOCKSTEP, WHERE};
 use towpath_types::previous_release::BEHAVIOR_VERSION;
 use towpath_types::{
     ConnectorConfig, ConnectorKind, Epoch, Implementation, PluginKind, ProcessId, RateLimit, Revision,
@@ -266,16 +265,10 @@ impl Worker {
         })
     }
 
-    /// Whether the worker can run this class as an ordered copy. An older worker cannot, because it would ignore the
-    /// configuration keys that it does not support.
-    pub fn can_copy(&self, class: &str, config: &ConnectorConfig) -> bool {
-        let is_shaped = shaping_key(config).is_some();
-        self.plugins.iter().any(|plugin| {
-            plugin.has_ordered_copies
-                && (plugin.has_shaping || !is_shaped)
-                && used_copy_keys(config).all(|key| plugin.copy_keys.iter().any(|known| known == key))
-                && plugin.is_called(class)
-        })
+    /// Whether the worker can run this class as an ordered copy.
+    pub fn can_copy(&self, class: &str) -> bool {
+        let mut plugins = self.plugins.iter();
+        plugins.any(|plugin| plugin.has_ordered_copies && plugin.is_called(class))
     }
 
     /// Finds the connector plugin that a `connector.class` names, by class or alias.
@@ -292,41 +285,15 @@ pub struct Plugin {
     pub aliases: Vec<String>,
     pub kind: PluginKind,
     pub version: String,
-    /// Whether the plugin is native or Java. `None` for a plugin in another language, a jar that the worker cannot run,
-    /// or a plugin of an older worker.
+    /// Whether the plugin is native or Java. `None` for a plugin in another language, or a jar that the worker cannot run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub implementation: Option<Implementation>,
-    /// Whether the plugin supports `copy.ordered`. No command's outcome may depend on it, because older nodes do not keep it.
+    /// Whether the plugin supports `copy.ordered`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_ordered_copies: bool,
-    /// Whether the plugin supports a source's `copy.where` or a sink's `copy.embed`. Older nodes do not keep this either.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_shaping: bool,
-    /// Those of [`Plugin::COPY_KEYS`] that the plugin declares. Older nodes do not keep this either.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub copy_keys: Vec<String>,
-}
-
-/// Those of [`Plugin::COPY_KEYS`] that the configuration turns on.
-pub(crate) fn used_copy_keys(config: &ConnectorConfig) -> impl Iterator<Item = &'static str> {
-    Plugin::COPY_KEYS.iter().copied().filter(|key| {
-        let value = config.get(key).unwrap_or_default().trim();
-        !value.is_empty() && !value.eq_ignore_ascii_case("false")
-    })
-}
-
-/// The configured key that needs [`Plugin::has_shaping`], if any.
-pub(crate) fn shaping_key(config: &ConnectorConfig) -> Option<&'static str> {
-    [WHERE, EMBED]
-        .into_iter()
-        .find(|key| config.get(key).is_some_and(|value| !value.trim().is_empty()))
 }
 
 impl Plugin {
-    /// The keys of an ordered copy that must not be ignored. A worker runs a connector that uses one only if its plugin
-    /// declares that key.
-    pub const COPY_KEYS: &[&str] = &[LOCKSTEP, EMBED_ONLY, "clickhouse.layouts"];
-
     pub fn is_called(&self, name: &str) -> bool {
         self.class == name || self.aliases.iter().any(|alias| alias == name)
     }

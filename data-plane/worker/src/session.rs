@@ -63,7 +63,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The gRPC metadata key in which a follower gives the leader's address when it rejects a session.
 const LEADER_METADATA: &str = "towpath-leader";
-/// The gRPC metadata key that marks a worker as rejected for having a different `group.id` or Kafka cluster.
+/// The gRPC metadata key that marks a worker as rejected for its `group.id`, Kafka cluster or release.
 const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
 
 /// The details with which a worker registers.
@@ -135,6 +135,11 @@ pub(crate) enum SessionError {
         "{endpoint} is not a control plane's gRPC port (7083 by default): correct `control.plane.endpoints`"
     )]
     WrongPort { endpoint: String },
+    #[error(
+        "the control plane at {endpoint} is more than one release behind this worker: upgrade the nodes first, one release \
+         at a time"
+    )]
+    TooOld { endpoint: String },
     #[error("the control plane closed the session")]
     Closed,
     #[error("the control plane did not answer the registration within {} s", REGISTRATION_TIMEOUT.as_secs())]
@@ -297,7 +302,7 @@ impl Session {
     /// sinks and exactly-once sources keep running without a lease.
     fn give_up_units(&self) {
         if !self.outputs.wanted.borrow().units.is_empty() {
-            warn!("this worker does not belong to the cluster, so it stops all connectors and tasks");
+            warn!("the cluster has rejected this worker, so it stops all connectors and tasks");
             self.outputs.wanted.send_replace(Arc::default());
         }
     }
@@ -309,7 +314,9 @@ impl Session {
             return self.dialer.has_tls()
                 || matches!(
                     ended,
-                    SessionError::Foreign { .. } | SessionError::WrongPort { .. }
+                    SessionError::Foreign { .. }
+                        | SessionError::WrongPort { .. }
+                        | SessionError::TooOld { .. }
                 );
         };
         let is_rejection = matches!(
@@ -466,9 +473,6 @@ impl Session {
                 if stream.heartbeat_answered(ack.sequence) {
                     self.renew_lease(stream);
                 }
-            }
-            FromControlPlane::Assignment(assignment) => {
-                self.want(stream, Assigned::whole(assignment)?);
             }
             FromControlPlane::AssignmentChange(change) => {
                 if let Some(wanted) = self.assigned.change(change)? {

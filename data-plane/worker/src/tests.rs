@@ -43,6 +43,7 @@ impl WorkerSessions for Idle {
                 Some(Heard::Register(_)) => Some(Said::Registered(v1::Registered {
                     lease_ms: 3_000,
                     heartbeat_interval_ms: 20,
+                    protocol: towpath_types::Protocol::CURRENT.get(),
                     ..v1::Registered::default()
                 })),
                 Some(Heard::Heartbeat(v1::Heartbeat { sequence, .. })) => {

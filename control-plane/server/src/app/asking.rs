@@ -8,7 +8,6 @@ use tokio::time::Instant;
 use towpath_raft::Reads as _;
 use towpath_state::Worker;
 use towpath_types::{ErrorCode, Implementation, Selector};
-use towpath_wire::features;
 use towpath_wire::v1::AnswerError;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
@@ -145,12 +144,9 @@ impl App {
         timeout: Duration,
     ) -> Result<Answer, ApiError> {
         let mut last = AskError::Gone;
-        let (workers, tenant) = self.restrict(workers, request)?;
+        let tenant = self.rules_for(request);
         for worker in workers {
-            match worker
-                .ask_for(tenant.clone(), adapted(request, worker), timeout)
-                .await
-            {
+            match worker.ask_for(tenant.clone(), request.clone(), timeout).await {
                 Ok(answer) => return Ok(answer),
                 Err(error @ (AskError::Gone | AskError::Busy)) => last = error,
                 Err(error @ AskError::TimedOut) => return Err(error.into()),
@@ -160,17 +156,6 @@ impl App {
         self.leader_only()?;
         Err(last.into())
     }
-}
-
-/// Returns the request in a form that this worker's release understands.
-fn adapted(request: &Request, worker: &LiveSession) -> Request {
-    let mut request = request.clone();
-    if let Request::Validate(question) = &mut request
-        && !worker.offer.supports(features::COPY_CHECKS)
-    {
-        question.move_check_to_settings();
-    }
-    request
 }
 
 /// Converts a worker's error response, or a response of an unexpected type, to an error.

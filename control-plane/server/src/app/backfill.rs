@@ -15,10 +15,10 @@ use towpath_rest::backfill::{
 };
 use towpath_state::{Connector, Notice, Origin, PendingBackfill, RunStep};
 use towpath_types::{Chain, ConnectorConfig, ConnectorName, TargetState};
+use towpath_wire::v1;
 use towpath_wire::v1::change_offsets::Change;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 use tracing::Instrument as _;
 
 use super::asking::error_from_answer;
@@ -301,12 +301,11 @@ impl App {
     }
 
     /// Asks the connector whether it accepts the request, without stopping the connector. If the connector has not
-    /// committed an offset yet, or the workers are too old, the check is left to [`Self::store_signal`].
+    /// committed an offset yet, the check is left to [`Self::store_signal`].
     async fn check_signal(&self, name: &str, connector: &Connector, signal: &Signal) -> Result<(), ApiError> {
-        let mut workers = self.workers_with(connector.class()).await?;
-        workers.retain(|worker| worker.offer.supports(features::CHECK_OFFSETS));
+        let workers = self.workers_with(connector.class()).await?;
         let current = self.current_offset(name, &connector.config).await?;
-        let Some((partition, mut offset)) = current.filter(|_| !workers.is_empty()) else {
+        let Some((partition, mut offset)) = current else {
             return Ok(());
         };
         // Remove the stored signals, because the task may have carried them out since its last commit.

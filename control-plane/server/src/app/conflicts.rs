@@ -23,8 +23,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 impl App {
     /// Completes the cache before a decision about `claims`.
-    pub(super) async fn load_claims_for(&self, claims: Option<&[ResourceClaim]>) -> Result<(), ApiError> {
-        if claims.is_none_or(<[_]>::is_empty) {
+    pub(super) async fn load_claims_for(&self, claims: &[ResourceClaim]) -> Result<(), ApiError> {
+        if claims.is_empty() {
             return Ok(());
         }
         self.load_claims().await
@@ -63,7 +63,7 @@ impl App {
         answer: &mut ValidationAnswer,
     ) -> Result<(), ApiError> {
         let claims = answer.claims.clone().unwrap_or_default().claims;
-        self.load_claims_for(Some(claims.as_slice())).await?;
+        self.load_claims_for(&claims).await?;
         // Ignore the name of a connector that the caller may not view, because any editor may validate under any name,
         // and must not learn that connector's claims.
         let name = if self.permit.may_view(name) { name } else { "" };
@@ -99,7 +99,7 @@ impl App {
         valid: &Validated,
         requested: TargetState,
     ) -> Result<Option<ReservationId>, ApiError> {
-        let claims = valid.claims.as_deref().unwrap_or_default();
+        let claims = &valid.claims;
         if claims.is_empty() {
             return Ok(None);
         }
@@ -119,12 +119,10 @@ impl App {
 
     /// Caches the claims of a configuration if it has been stored.
     pub(super) fn record_claims(&self, valid: &Validated) {
-        if valid.claims.is_some() {
-            let cache = &self.node.directory.claims;
-            let claims = valid.claims.clone();
-            let store = &self.node.store;
-            store.read_local(|state| cache.record(state, &valid.name, &valid.config, claims, Source::System));
-        }
+        let cache = &self.node.directory.claims;
+        let claims = Some(valid.claims.clone());
+        let store = &self.node.store;
+        store.read_local(|state| cache.record(state, &valid.name, &valid.config, claims, Source::System));
     }
 
     pub(super) fn release_claims(&self, reservation: Option<ReservationId>) {

@@ -1,20 +1,18 @@
-//! The status of ordered copies, resync requests, and the checks that keep such a copy away from older releases.
+//! The status of ordered copies, and resync requests.
 
 use http::StatusCode;
 use towpath_raft::Reads as _;
 use towpath_rest::backfill::BackfillRequest;
 use towpath_types::ConnectorKind;
-use towpath_types::copy::{ORDERED, is_enabled};
+use towpath_types::copy::ORDERED;
+use towpath_wire::v1;
 use towpath_wire::v1::reported_table::{Load, State};
-use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use super::App;
 use super::backfill::Signal;
 use crate::clock::now_ms;
 use crate::copies::{SinkReport, last_resync, shown_load, sinks_of, source_name};
 use crate::error::ApiError;
-use crate::sessions::LiveSession;
 
 impl App {
     pub(crate) async fn copy_status(&self, name: &str) -> Result<v1::CopyStatus, ApiError> {
@@ -123,29 +121,6 @@ impl App {
             sinks,
         })
     }
-}
-
-/// Removes the workers that would ignore `copy.ordered` in the request's configuration.
-pub(super) fn retain_able(workers: &mut Vec<&LiveSession>, request: &Request) -> Result<(), ApiError> {
-    let (config, status) = match request {
-        Request::Validate(question) => (&question.config, StatusCode::BAD_REQUEST),
-        Request::CheckSettings(v1::CheckSettings { config })
-        | Request::ChangeOffsets(v1::ChangeOffsets { config, .. })
-        | Request::Records(v1::RecordsQuestion { config, .. }) => (config, StatusCode::SERVICE_UNAVAILABLE),
-        _ => return Ok(()),
-    };
-    let mut entries = config.iter().flat_map(|config| &config.entries);
-    if workers.is_empty() || !entries.any(|entry| entry.key == ORDERED && is_enabled(entry.value.as_deref()))
-    {
-        return Ok(());
-    }
-    workers.retain(|worker| worker.offer.supports(features::ORDERED_COPIES));
-    if workers.is_empty() {
-        let message =
-            format!("`{ORDERED}` is set, but the workers are too old for ordered copies: upgrade one");
-        return Err(ApiError::Refused { status, message });
-    }
-    Ok(())
 }
 
 fn table_status(report: &SinkReport, table: &v1::ReportedTable) -> v1::CopyTable {

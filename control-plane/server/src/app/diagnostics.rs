@@ -113,7 +113,6 @@ async fn describe(session: &LiveSession, name: &ConnectorName) -> (WorkerId, Vec
     });
     let units = match session.ask(question, DEADLINE).await {
         Ok(Answer::UnitsDescribed(answer)) => answer.units,
-        // An older worker does not support this request.
         Ok(_) => Vec::new(),
         Err(error) => {
             tracing::debug!(%worker, connector = %name, error = %Chain(&error), "a worker did not describe its units");

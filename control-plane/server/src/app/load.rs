@@ -175,7 +175,7 @@ fn connector_load(
         let running = found.filter(|(_, status)| status.state == UnitState::Running);
         let has_trace = running.is_some_and(|(_, status)| status.trace.is_some());
         let is_skipping = load.is_some_and(|load| load.is_skipping);
-        // An older worker reports no findings, only the trace.
+        // Until the worker has reported its findings, only the trace shows an outage.
         let is_waiting = findings.map_or(has_trace && !is_skipping, |findings| {
             running.is_some() && findings.iter().any(is_outage)
         });

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use towpath_state::{ClusterState, SourcePartition};
 use towpath_types::{ConnectorConfig, ConnectorKind, UnitId, WorkerId};
-use towpath_wire::features;
 use towpath_wire::v1::change_offsets::Change;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
@@ -26,8 +25,6 @@ enum OffsetLocation {
     InTopics {
         request: Box<ChangeOffsets>,
         owner: Option<WorkerId>,
-        /// The state's copy of the offsets, which lags behind the topics and can move backwards.
-        copy: Vec<Offset>,
     },
 }
 
@@ -53,38 +50,29 @@ impl App {
                     other => Err(error_from_answer(other)),
                 }
             }
-            OffsetLocation::InTopics { request, owner, copy } => Ok(self
-                .read_offsets_topics(*request, owner.as_ref())
-                .await?
-                .unwrap_or(copy)),
+            OffsetLocation::InTopics { request, owner } => {
+                self.read_offsets_topics(*request, owner.as_ref()).await
+            }
         }
     }
 
-    /// Reads the offsets from the offsets topics, through a worker. Returns `None` if all workers are too old. Any
-    /// other failure is an error, because the state's copy may be older than an earlier response.
+    /// Reads the offsets from the offsets topics, through a worker. A failure is an error, because the state's
+    /// copy may be older than an earlier response.
     async fn read_offsets_topics(
         &self,
         request: ChangeOffsets,
         owner: Option<&WorkerId>,
-    ) -> Result<Option<Vec<Offset>>, ApiError> {
-        let able = || async {
-            let mut workers = self.owner_first(owner).await?;
-            workers.retain(|worker| worker.offer.supports(features::READ_OFFSETS));
-            Ok::<_, ApiError>(workers)
-        };
-        if able().await?.is_empty() {
-            return Ok(None);
-        }
-
+    ) -> Result<Vec<Offset>, ApiError> {
+        let workers = || self.owner_first(owner);
         let mut offsets = match self
-            .ask_with_retries(able, &Request::ChangeOffsets(request))
+            .ask_with_retries(workers, &Request::ChangeOffsets(request))
             .await?
         {
             Answer::Offsets(answer) => answer.offsets,
             other => return Err(error_from_answer(other)),
         };
         offsets.sort_by_cached_key(|offset| SourcePartition::parse(&offset.partition_json).ok());
-        Ok(Some(offsets))
+        Ok(offsets)
     }
 
     /// Returns the connected workers. The one that runs the connector comes first, because it is known to reach Kafka.
@@ -108,11 +96,11 @@ fn kept(state: &ClusterState, name: &str) -> Option<OffsetLocation> {
         });
     }
 
-    let offsets = state.offsets(name).map(|(partition, offset)| Offset {
-        partition_json: partition.as_str().to_owned(),
-        offset_json: Some(offset.as_str().to_owned()),
-    });
     if state.kafka_offsets(name).is_none_or(|marks| marks.tasks == 0) {
+        let offsets = state.offsets(name).map(|(partition, offset)| Offset {
+            partition_json: partition.as_str().to_owned(),
+            offset_json: Some(offset.as_str().to_owned()),
+        });
         return Some(OffsetLocation::Here(offsets.collect()));
     }
 
@@ -127,6 +115,5 @@ fn kept(state: &ClusterState, name: &str) -> Option<OffsetLocation> {
     Some(OffsetLocation::InTopics {
         request: Box::new(request),
         owner,
-        copy: offsets.collect(),
     })
 }

@@ -1,10 +1,9 @@
 //! Previews transforms. Only workers have plugins, so the transforms run on a worker that has the connector's plugin.
 
-use http::StatusCode;
 use towpath_types::ConnectorConfig;
+use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use super::App;
 use super::asking::error_from_answer;
@@ -28,16 +27,7 @@ impl App {
 
         let selector = config.get("worker.selector").unwrap_or_default();
         let workers = || async {
-            let mut workers = self.workers_with(class).await?;
-            workers.retain(|worker| worker.offer.supports(features::PREVIEW));
-            if workers.is_empty() {
-                return Err(ApiError::Refused {
-                    status: StatusCode::SERVICE_UNAVAILABLE,
-                    message: "The workers that have this connector are too old to preview transforms: upgrade one, or \
-                              use `kcctl test`"
-                        .to_owned(),
-                });
-            }
+            let workers = self.workers_with(class).await?;
             Ok(self.chosen_first(workers, selector))
         };
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use towpath_state::Connector;
 use towpath_types::{Epoch, TargetState, UnitState, WorkerId};
+use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use super::App;
 use crate::error::ApiError;
@@ -66,14 +66,13 @@ impl App {
             .filter_map(|(worker, _)| worker.as_ref())
             .collect();
         let sessions = self.node.directory.sessions();
-        let (able, outdated): (Vec<_>, Vec<_>) = sessions
+        let asked = sessions
             .iter()
-            .filter(|session| workers.contains(&session.reporter.worker))
-            .partition(|session| session.offer.supports(features::READINESS));
+            .filter(|session| workers.contains(&session.reporter.worker));
         let request = Request::CheckReadiness(v1::CheckReadiness {
             connector: name.to_owned(),
         });
-        let answers = join_all(able.iter().map(|session| session.ask(request.clone(), DEADLINE))).await;
+        let answers = join_all(asked.map(|session| session.ask(request.clone(), DEADLINE))).await;
 
         // Key the reports by epoch, which identifies a run, so that the report of a task that is being replaced matches
         // nothing.
@@ -84,13 +83,7 @@ impl App {
                 reports.extend(checked.tasks.into_iter().map(by_run));
             }
         }
-        let pending = (0..).zip(&tasks.runs).filter_map(|(task, (worker, epoch))| {
-            if outdated
-                .iter()
-                .any(|session| Some(&session.reporter.worker) == worker.as_ref())
-            {
-                return None;
-            }
+        let pending = (0..).zip(&tasks.runs).filter_map(|(task, (_, epoch))| {
             let unreported = || Some("starting, or its worker does not respond".to_owned());
             let activity = reports.remove(&(task, *epoch)).unwrap_or_else(unreported)?;
             Some(v1::PendingTask { task, activity })
@@ -100,7 +93,7 @@ impl App {
             name: name.to_owned(),
             is_current: tasks.is_current,
             pending: pending.collect(),
-            is_partial: !outdated.is_empty(),
+            is_partial: false,
         })
     }
 }

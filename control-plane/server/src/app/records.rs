@@ -74,7 +74,7 @@ impl App {
         let (question, owner) = self.records_question(Wanted::Replay(request)).await?;
         self.permit.note_difference(|| noted);
         let workers = self.owner_first(owner.as_ref()).await?;
-        let (workers, tenant) = self.restrict(&workers, &question)?;
+        let tenant = self.rules_for(&question);
         match workers
             .first()
             .ok_or(ApiError::NoWorker)?

@@ -101,7 +101,7 @@ fn suspension(config: &ConnectorConfig, target: TargetState) -> Option<String> {
     settings_of(config).err().map(|error| error.to_string())
 }
 
-/// Validates the `run.*` keys here, because a worker of an earlier release accepts them without knowing them.
+/// Validates the `run.*` keys, which the control plane acts on.
 pub(super) fn check_settings(config: &ConnectorConfig) -> Result<(), ApiError> {
     settings_of(config)
         .map(drop)

@@ -1,17 +1,13 @@
 //! Lists tenants, applies their quotas, and attaches their allowlists to the requests that workers answer.
 
-use std::sync::Arc;
-
-use http::StatusCode;
 use towpath_types::ConnectorConfig;
+use towpath_wire::v1;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use super::validation::add_error;
 use super::{App, REQUEST_DEADLINE};
 use crate::error::ApiError;
 use crate::guard::Role;
-use crate::sessions::LiveSession;
 use crate::tenants::{Tenant, TenantSet};
 
 impl App {
@@ -90,34 +86,10 @@ impl App {
         }
     }
 
-    /// Returns the workers in `workers` that may answer `request`, and the allowlists to send with it. Older workers
-    /// are excluded if they would ignore the allowlists or `copy.ordered`.
-    pub(super) fn restrict<'w>(
-        &self,
-        workers: &'w [Arc<LiveSession>],
-        request: &Request,
-    ) -> Result<(Vec<&'w LiveSession>, Option<v1::TenantRules>), ApiError> {
+    /// Returns the allowlists to send with a request to a worker.
+    pub(super) fn rules_for(&self, request: &Request) -> Option<v1::TenantRules> {
         let current = self.node.directory.tenants.current();
-        let mut able: Vec<&LiveSession> = workers.iter().map(Arc::as_ref).collect();
-        super::copies::retain_able(&mut able, request)?;
-
-        let Some(tenant) = self.tenant_of(request, &current) else {
-            return Ok((able, None));
-        };
-
-        able.retain(|worker| worker.offer.supports(features::TENANTS));
-        if able.is_empty() && !workers.is_empty() {
-            return Err(ApiError::Refused {
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                message: format!(
-                    "The connector belongs to tenant \"{}\", but the workers that could handle it are too old to enforce \
-                     tenants: upgrade one",
-                    tenant.name
-                ),
-            });
-        }
-
-        Ok((able, tenant.rules()))
+        self.tenant_of(request, &current)?.rules()
     }
 
     fn tenant_of<'t>(&self, request: &Request, tenants: &'t TenantSet) -> Option<&'t Tenant> {

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use towpath_raft::Reads as _;
 use towpath_state::ClusterState;
 use towpath_types::copy::check::CopyCheck;
-use towpath_types::previous_release::{BEHAVIOR_VERSION, LATEST_BEHAVIOR_VERSION};
+use towpath_types::previous_release::{self, BEHAVIOR_VERSION, LATEST_BEHAVIOR_VERSION};
+use towpath_types::release::NUMBER;
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, ErrorCode, Implementation};
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
@@ -19,6 +20,7 @@ use super::events::described_keys;
 use super::shown::{HIDDEN, shown};
 use super::warnings::is_blocking;
 use crate::error::ApiError;
+use crate::upgrade;
 
 const CLASS: &str = "connector.class";
 const SELECTOR: &str = "worker.selector";
@@ -34,8 +36,7 @@ pub(crate) struct Validated {
     pub(super) implementation: Option<Implementation>,
     /// For each described key, whether its type is other than PASSWORD.
     pub(super) described_keys: BTreeMap<String, bool>,
-    /// `None` if the worker is too old to report claims.
-    pub(super) claims: Option<Vec<ResourceClaim>>,
+    pub(super) claims: Vec<ResourceClaim>,
 }
 
 impl App {
@@ -97,7 +98,7 @@ impl App {
             kind,
             implementation: answer.implementation.parse().ok(),
             described_keys: described_keys(&answer.config_infos_json),
-            claims: answer.claims.map(|found| found.claims),
+            claims: answer.claims.unwrap_or_default().claims,
         })
     }
 
@@ -144,19 +145,55 @@ impl App {
         check: Option<CopyCheck<'_>>,
     ) -> Result<ValidationAnswer, ApiError> {
         let mut answer = self.validate_accepting(name, config, check, &[]).await?;
-        if !answer.warnings.iter().any(is_blocking) {
-            return Ok(answer);
+        if answer.warnings.iter().any(is_blocking) {
+            let accepted = self.accepted_keys(name, config).await?;
+            if !accepted.is_empty() {
+                answer = self.validate_accepting(name, config, check, &accepted).await?;
+            }
+            answer
+                .warnings
+                .retain(|warning| !is_blocking(warning) || accepted.contains(&warning.key));
         }
 
-        let accepted = self.accepted_keys(name, config).await?;
-        if !accepted.is_empty() {
-            answer = self.validate_accepting(name, config, check, &accepted).await?;
-        }
-
-        answer
-            .warnings
-            .retain(|warning| !is_blocking(warning) || accepted.contains(&warning.key));
+        self.refuse_new_settings(name, config, &mut answer).await?;
         Ok(answer)
+    }
+
+    /// During an upgrade, adds an error for each setting that a worker of the previous release would ignore. A setting
+    /// that the stored connector already has is accepted, because users set such keys before they upgrade.
+    async fn refuse_new_settings(
+        &self,
+        name: &str,
+        config: &ConnectorConfig,
+        answer: &mut ValidationAnswer,
+    ) -> Result<(), ApiError> {
+        let awaited = upgrade::finish(&*self.node.store, &self.node.directory).await?;
+        if awaited.is_empty() {
+            return Ok(());
+        }
+
+        let stored = self.editable_config(name).unwrap_or_default();
+        let awaited = awaited.join(", ");
+        for (key, value) in config.iter().filter(|(key, value)| stored.get(key) != *value) {
+            if !previous_release::lacks_setting(&answer.class, key, value.unwrap_or_default()) {
+                continue;
+            }
+            let message = format!(
+                "This setting of `{key}` needs release {NUMBER} on every node and worker: first upgrade {awaited}"
+            );
+            add_error(answer, key, None, &message);
+        }
+        Ok(())
+    }
+
+    /// Returns the stored configuration, if the caller may edit it. Any editor may validate under any name, and could
+    /// otherwise use validation to guess the values of another team's connector.
+    pub(super) fn editable_config(&self, name: &str) -> Option<Arc<ConnectorConfig>> {
+        let stored = self
+            .node
+            .store
+            .read_local(|state| Some(Arc::clone(&state.connector(name)?.config)));
+        stored.filter(|_| self.permit.may_edit(name))
     }
 
     async fn validate_accepting(

@@ -250,8 +250,6 @@ mod tests {
             version: String::new(),
             implementation: None,
             has_ordered_copies: false,
-            has_shaping: false,
-            copy_keys: Vec::new(),
         };
 
         let unit = UnitId::Connector(name.clone());

@@ -1,13 +1,10 @@
 //! Warnings about a stored configuration. Workers compute them, because they depend on a worker's plugins, config
 //! providers and settings.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use towpath_raft::Reads as _;
-use towpath_types::{BYTE_RATE_LIMIT, ConnectorConfig, RECORD_RATE_LIMIT};
-use towpath_wire::features;
+use towpath_types::ConnectorConfig;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::v1::{CheckSettings, ConfigWarning, ConfigWarningKind, HealthReason, TenantRules};
@@ -60,7 +57,7 @@ impl App {
         let request = Request::CheckSettings(CheckSettings {
             config: Some((&*config).into()),
         });
-        let (workers, tenant) = self.restrict(&workers, &request)?;
+        let tenant = self.rules_for(&request);
         let answers = join_all(
             workers
                 .iter()
@@ -79,29 +76,8 @@ impl App {
         }
         match failure {
             Some(error) if found.is_empty() => Err(error),
-            _ => Ok([merge_warnings(&found), self.unenforced_limits(name, &workers)].concat()),
+            _ => Ok(merge_warnings(&found)),
         }
-    }
-
-    /// Returns a warning for each rate limit that one of these workers is too old to enforce.
-    fn unenforced_limits(&self, name: &str, workers: &[&LiveSession]) -> Vec<ConfigWarning> {
-        let older = workers
-            .iter()
-            .filter(|worker| !worker.offer.supports(features::RATE_LIMITS));
-        let older: Vec<String> = older.map(|worker| worker.reporter.worker.to_string()).collect();
-        let limits = &self.node.directory.rate_limits;
-        let limit = self.node.store.read_local(|state| limits.limit_of(state, name));
-        let keys = [(RECORD_RATE_LIMIT, limit.records), (BYTE_RATE_LIMIT, limit.bytes)].into_iter();
-        keys.filter(|(_, limit)| limit.is_some() && !older.is_empty())
-            .map(|(key, _)| ConfigWarning {
-                key: key.to_owned(),
-                message: format!(
-                    "is not enforced on worker {}: upgrade the worker",
-                    older.join(", ")
-                ),
-                kind: ConfigWarningKind::Advisory.into(),
-            })
-            .collect()
     }
 
     /// Returns the stored connector's keys that have a blocking warning and whose values are unchanged in `config`.
@@ -110,14 +86,7 @@ impl App {
         name: &str,
         config: &ConnectorConfig,
     ) -> Result<Vec<String>, ApiError> {
-        // Require edit permission for this connector. Any editor may validate under any name, and could otherwise use
-        // validation to guess the values of another team's connector.
-        let may_edit = self.permit.may_edit(name);
-        let stored = self
-            .node
-            .store
-            .read_local(|state| Some(Arc::clone(&state.connector(name)?.config)));
-        let Some(stored) = stored.filter(|_| may_edit) else {
+        let Some(stored) = self.editable_config(name) else {
             return Ok(Vec::new());
         };
         let blocking = self.config_warnings(name).await?.into_iter().filter(is_blocking);
@@ -158,7 +127,7 @@ fn with_reasons(mut warnings: Vec<ConfigWarning>, reasons: Vec<HealthReason>) ->
     warnings
 }
 
-/// Requests a worker's warnings. Returns `None` for an older worker that does not support the request.
+/// Requests a worker's warnings. Returns `None` if it answers with an error, as it does when it is busy.
 async fn check(
     worker: &LiveSession,
     tenant: Option<TenantRules>,

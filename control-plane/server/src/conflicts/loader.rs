@@ -9,9 +9,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 use towpath_raft::{ClusterStore, Reads as _};
 use towpath_state::{ClusterState, Connector};
 use towpath_types::{ConnectorConfig, ConnectorName, Selector};
+use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use super::{Entry, Source, Usage, usage_of};
 use crate::sessions::{AskError, Directory, LiveSession};
@@ -115,10 +115,6 @@ fn lookups(
 
             let tenant = tenants.owner_of(name.as_str());
             let mut workers = workers_for(state, connector, &sessions);
-            workers.retain(|worker| tenant.is_none() || worker.offer.supports(features::TENANTS));
-            workers.retain(|worker| {
-                !connector.config.is_ordered_copy() || worker.offer.supports(features::ORDERED_COPIES)
-            });
             workers.truncate(MAX_WORKERS);
 
             (!workers.is_empty()).then(|| Lookup {

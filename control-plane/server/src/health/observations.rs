@@ -37,7 +37,7 @@ pub(crate) struct Observations(Mutex<HashMap<UnitId, (Epoch, Observed)>>);
 /// What a worker has reported about one unit in one epoch.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Observed {
-    /// The unit's findings, or `None` until the worker has reported them. An older worker never does.
+    /// The unit's findings, or `None` until the worker has reported them.
     pub(super) findings: Option<Arc<[v1::HealthReason]>>,
     /// The last reported state, and since when the unit has had it.
     pub(super) state: Option<(UnitState, Instant)>,

@@ -146,7 +146,7 @@ impl Case {
         self.report(unit, UnitState::Running, None).find(unit, [])
     }
 
-    fn with_old_worker(&mut self, unit: usize) -> &mut Self {
+    fn without_findings(&mut self, unit: usize) -> &mut Self {
         self.observed[unit].findings = None;
         self
     }
@@ -322,12 +322,12 @@ fn findings_are_merged_and_sorted_with_causes_first() {
 fn trace_is_a_reason_only_without_findings() {
     use UnitState::{Restarting, Running};
     let rows: &[Row] = &[
-        ("Healthy partial", |c| c.with_old_worker(TASK_0)),
+        ("Healthy partial", |c| c.without_findings(TASK_0)),
         ("Failing unavailable[0] partial", |c| {
-            c.report(TASK_0, Running, Some(TRACE)).with_old_worker(TASK_0)
+            c.report(TASK_0, Running, Some(TRACE)).without_findings(TASK_0)
         }),
         ("Failing unavailable[0] partial", |c| {
-            c.report(TASK_0, Restarting, Some(TRACE)).with_old_worker(TASK_0)
+            c.report(TASK_0, Restarting, Some(TRACE)).without_findings(TASK_0)
         }),
         // A user has restarted a failed task, whose status keeps the trace.
         ("Healthy partial", |c| {

@@ -208,7 +208,7 @@ impl Evidence<'_> {
         })
     }
 
-    /// Returns a reason from the trace of a waiting unit. Without findings, as from an older worker, only the trace
+    /// Returns a reason from the trace of a waiting unit. Until the findings are reported, only the trace
     /// says why a unit makes no progress.
     fn waiting(&self, unit: &UnitEvidence<'_>) -> Option<HealthReason> {
         // Require that the worker has reported RESTARTING, because after a restart request the status keeps the

@@ -85,7 +85,7 @@ impl Sampler {
     }
 }
 
-/// Returns nothing if the worker is older or does not respond.
+/// Returns nothing if the worker does not respond.
 async fn measure(session: &LiveSession) -> Vec<v1::TaskUsage> {
     match session
         .ask(Request::MeasureUsage(v1::MeasureUsage {}), DEADLINE)
@@ -140,7 +140,7 @@ async fn scale(sessions: &[Arc<LiveSession>], order: ScaleOrder) -> Option<Notic
     });
 
     if !matches!(session.ask(request, DEADLINE).await, Ok(Answer::ScaleAccepted(_))) {
-        tracing::warn!(%connector, worker = %order.worker, "the worker did not accept a new number of tasks; is it older than the control plane?");
+        tracing::warn!(%connector, worker = %order.worker, "the worker did not accept a new number of tasks");
         return None;
     }
 

@@ -65,13 +65,13 @@ struct BacklogRead {
     at: Instant,
     /// The configuration and the number of the tasks' commits before the attempt.
     revision: Revision,
-    commits: Option<u64>,
+    commits: u64,
     error: Option<String>,
 }
 
 impl BacklogRead {
-    fn is_outdated(&self, commits: Option<u64>, may_be_finished: bool) -> bool {
-        let has_committed = commits.is_none() || commits != self.commits;
+    fn is_outdated(&self, commits: u64, may_be_finished: bool) -> bool {
+        let has_committed = commits != self.commits;
         has_committed || (may_be_finished && self.error.is_none()) || self.at.elapsed() >= BACKLOG_INTERVAL
     }
 }
@@ -195,7 +195,7 @@ impl Follower {
         sessions: &[Arc<LiveSession>],
     ) -> Result<(), Unfinished> {
         let read_before = self.total(|unit| unit.records_read);
-        self.ask_workers(connector, run, sessions).await?;
+        self.ask_workers(connector, run, sessions).await;
 
         let mut backlog = Ok(());
         if connector.kind == ConnectorKind::Sink {
@@ -212,7 +212,7 @@ impl Follower {
             }
             if backlog.is_ok() {
                 // Ask again, so that the counts include every record that the backlog shows as committed.
-                self.ask_workers(connector, run, sessions).await?;
+                self.ask_workers(connector, run, sessions).await;
             }
         }
 
@@ -349,12 +349,7 @@ impl Follower {
         self.reports.values().map(count).sum()
     }
 
-    async fn ask_workers(
-        &mut self,
-        connector: &Connector,
-        run: u64,
-        sessions: &[Arc<LiveSession>],
-    ) -> Result<(), Unfinished> {
+    async fn ask_workers(&mut self, connector: &Connector, run: u64, sessions: &[Arc<LiveSession>]) {
         let settings = settings_of(&connector.config).unwrap_or_default();
         let request = Request::CheckRun(v1::CheckRun {
             connector: self.name.to_string(),
@@ -365,7 +360,7 @@ impl Follower {
                 _ => settings.idle.as_millis().try_into().unwrap_or(u64::MAX),
             },
             is_blocked_idle: settings.is_blocked_idle,
-            assigns_runs: true,
+            ..v1::CheckRun::default()
         });
 
         let holders: BTreeSet<&WorkerId> = units(connector).filter_map(|(_, unit)| holder(unit)).collect();
@@ -376,24 +371,14 @@ impl Follower {
             answers.push(session.ask(request.clone(), CHECK_DEADLINE));
         }
 
-        for (session, answer) in asked.iter().zip(join_all(answers).await) {
-            match answer {
-                Ok(Answer::RunChecked(checked)) => {
-                    let reports = checked.units.into_iter();
-                    self.reports
-                        .extend(reports.map(|unit| ((unit.task, Epoch(unit.epoch)), unit)));
-                }
-                // A worker answers an unknown request with 500. A busy worker answers with 503.
-                Ok(Answer::Error(error)) if error.status == 500 => {
-                    let worker = &session.reporter.worker;
-                    let reason = format!("worker \"{worker}\" does not support runs: upgrade it");
-                    return Err(Unfinished::Failed(reason));
-                }
-                // The next check asks again, or finds the units on another worker.
-                Ok(_) | Err(_) => {}
+        // After a failure, the next check asks again, or finds the units on another worker.
+        for answer in join_all(answers).await {
+            if let Ok(Answer::RunChecked(checked)) = answer {
+                let reports = checked.units.into_iter();
+                self.reports
+                    .extend(reports.map(|unit| ((unit.task, Epoch(unit.epoch)), unit)));
             }
         }
-        Ok(())
     }
 
     /// Checks whether the sink has committed its backlog. `read_before` is the number of records that the tasks had
@@ -455,9 +440,8 @@ impl Follower {
         self.last_read.as_ref().is_none_or(is_outdated)
     }
 
-    /// The number of the tasks' commits, or `None` if a worker of an earlier release does not report it.
-    fn commits(&self) -> Option<u64> {
-        self.reports.values().map(|unit| unit.commits).sum()
+    fn commits(&self) -> u64 {
+        self.total(v1::UnitRunProgress::commits)
     }
 
     async fn read_backlog(&mut self, connector: &Connector) -> Result<(), String> {
@@ -500,20 +484,16 @@ mod tests {
         let mut read = BacklogRead {
             at: Instant::now(),
             revision: Revision(1),
-            commits: Some(3),
+            commits: 3,
             error: None,
         };
         tokio::time::advance(BACKLOG_INTERVAL - INTERVAL).await;
-        assert!(!read.is_outdated(Some(3), false));
-        assert!(read.is_outdated(Some(4), false));
-        assert!(
-            read.is_outdated(None, false),
-            "an older worker reports no commits"
-        );
-        assert!(read.is_outdated(Some(3), true));
+        assert!(!read.is_outdated(3, false));
+        assert!(read.is_outdated(4, false));
+        assert!(read.is_outdated(3, true));
         read.error = Some("not authorized".to_owned());
-        assert!(!read.is_outdated(Some(3), true));
+        assert!(!read.is_outdated(3, true));
         tokio::time::advance(INTERVAL).await;
-        assert!(read.is_outdated(Some(3), false));
+        assert!(read.is_outdated(3, false));
     }
 }

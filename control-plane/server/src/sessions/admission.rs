@@ -1,11 +1,11 @@
 //! Admits only workers of this cluster: their `group.id` and Kafka cluster id must match the identity in the replicated
-//! state. The first worker to report a part of the identity sets it.
+//! state. The first worker to report a part of the identity sets it. Their protocol must fit the cluster's too.
 
 use std::sync::atomic::Ordering;
 
 use towpath_raft::Reads as _;
 use towpath_state::{ClusterIdentity, ClusterState, Command};
-use towpath_types::WorkerId;
+use towpath_types::{Protocol, WorkerId};
 
 use super::Sessions;
 use super::end::{IdentityMismatch, SessionEnd};
@@ -68,6 +68,25 @@ pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), S
     );
     let written = store.propose(Command::set_identity(new_parts)).await;
     written.map(drop).map_err(SessionEnd::NotWritten)
+}
+
+/// Refuses a worker that would ignore what the cluster may use, or that needs more than this node has.
+pub(super) fn check_protocol(
+    state: &ClusterState,
+    worker: &WorkerId,
+    protocol: Protocol,
+) -> Result<(), SessionEnd> {
+    if protocol < state.protocol().max(Protocol::PREVIOUS) {
+        return Err(SessionEnd::TooOld {
+            worker: worker.clone(),
+        });
+    }
+    if protocol > Protocol::NEXT {
+        return Err(SessionEnd::TooNew {
+            worker: worker.clone(),
+        });
+    }
+    Ok(())
 }
 
 impl Claim<'_> {

@@ -9,10 +9,11 @@ use towpath_raft::Reads as _;
 use towpath_state::{ClusterState, DesiredUnit, Release};
 use towpath_types::{ConnectorKind, ConnectorName, Revision, UnitId};
 use towpath_wire::parts::PART_BYTES;
+use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message;
-use towpath_wire::{features, v1};
 
 use super::Sessions;
+use super::admission::check_protocol;
 use super::end::SessionEnd;
 use super::live::LiveSession;
 use super::messages::{desired_unit, release, text_bytes};
@@ -67,9 +68,9 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
             shares.layout = None;
         }
 
-        let Some(now) = store.read_local(|state| look(state, session, seen.zip(said.as_ref()), &tenants))
-        else {
-            return SessionEnd::Over;
+        let now = match store.read_local(|state| look(state, session, seen.zip(said.as_ref()), &tenants)) {
+            Ok(now) => now,
+            Err(ending) => return ending,
         };
         seen = Some(now.revision);
         if let Some((_, wanted)) = &now.news {
@@ -87,12 +88,7 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
         if let Some((revision, wanted)) = now.news
             && said.as_ref() != Some(&wanted)
         {
-            let told = if session.offer.takes_changes {
-                tell_change(session, traced, revision, &said.unwrap_or_default(), &wanted).await
-            } else {
-                let assignment = wanted.to_assignment(revision);
-                session.send(Message::Assignment(assignment)).await
-            };
+            let told = tell_change(session, traced, revision, &said.unwrap_or_default(), &wanted).await;
             if told.is_err() {
                 return SessionEnd::Closed;
             }
@@ -136,10 +132,6 @@ struct SentShares {
 
 impl SentShares {
     async fn update(&mut self, sessions: &Sessions, session: &LiveSession) -> Result<(), AskError> {
-        if !session.offer.supports(features::RATE_LIMITS) {
-            return Ok(());
-        }
-
         let checked = self.layout;
         let current = sessions.store.read_local(|state| {
             let layout = Some(state.layout_revision());
@@ -166,31 +158,24 @@ struct Now {
     news: Option<(Revision, Wanted)>,
 }
 
-/// Reads the worker's assignment. Returns `None` if the worker was removed or has a newer session.
+/// Reads the worker's assignment. Fails if the worker was removed, has a newer session, or has become too old.
 fn look(
     state: &ClusterState,
     session: &LiveSession,
     seen: Option<(Revision, &Wanted)>,
     tenants: &Arc<TenantSet>,
-) -> Option<Now> {
+) -> Result<Now, SessionEnd> {
     let worker = &session.reporter.worker;
-    let known = state.workers().get(worker)?;
-    if known.session != session.reporter.session {
-        return None;
+    let known = state.workers().get(worker);
+    if known.is_none_or(|known| known.session != session.reporter.session) {
+        return Err(SessionEnd::Over);
     }
+    // The worker can have registered while the cluster's protocol was being raised.
+    check_protocol(state, worker, session.offer.protocol)?;
 
     let revision = state.assignment_revision(worker);
-    // Omit the units that this worker is too old for. It would run a tenant's connector unchecked, or an ordered copy
-    // in the wrong format or unfiltered. The worker then stops such a unit, and the planner moves it.
-    let may_run = |desired: &DesiredUnit| {
-        let class = || desired.config.get("connector.class").unwrap_or_default().trim();
-        let is_checked = session.offer.supports(features::TENANTS)
-            || tenants.owner_of(desired.unit.connector_name().as_str()).is_none();
-        is_checked && (!desired.config.is_ordered_copy() || known.can_copy(class(), &desired.config))
-    };
-
     let wanted = || {
-        let units = state.desired_units(worker).into_iter().filter(may_run);
+        let units = state.desired_units(worker).into_iter();
         let units: BTreeMap<_, _> = units.map(|desired| (desired.unit.clone(), desired)).collect();
         let tasks = units.keys().filter(|unit| unit.task_number().is_some());
         let runs = tasks.map(UnitId::connector_name).filter_map(|name| {
@@ -209,7 +194,7 @@ fn look(
     let is_current =
         seen.is_some_and(|(seen, said)| seen == revision && said.holds == holds(state, &said.units));
     let news = (!is_current).then(|| (state.revision(), wanted()));
-    Some(Now { revision, news })
+    Ok(Now { revision, news })
 }
 
 fn holds(state: &ClusterState, units: &BTreeMap<UnitId, DesiredUnit>) -> Holds {
@@ -237,15 +222,6 @@ impl Wanted {
             held_topics: hold.map(|hold| hold.topics.clone()).unwrap_or_default(),
             is_hold_suspended: hold.is_some_and(|hold| hold.is_suspended),
             ..desired_unit(desired)
-        }
-    }
-
-    /// Builds the full assignment, for a worker that does not support deltas.
-    fn to_assignment(&self, revision: Revision) -> v1::Assignment {
-        v1::Assignment {
-            revision: revision.get(),
-            units: self.units.values().map(|desired| self.encode(desired)).collect(),
-            releases: self.releases.iter().map(release).collect(),
         }
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use towpath_raft::Reads as _;
 use towpath_types::{ConnectorName, TargetState, UnitId};
+use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message;
-use towpath_wire::{features, v1};
 
 use super::Sessions;
 use super::end::SessionEnd;
@@ -22,10 +22,6 @@ const MIN_INTERVAL: Duration = Duration::from_millis(10);
 type Relayed = BTreeMap<(ConnectorName, ConnectorName), Arc<SinkReport>>;
 
 pub(super) async fn relay(sessions: &Sessions, session: &LiveSession) -> SessionEnd {
-    if !session.offer.supports(features::ORDERED_COPIES) {
-        return std::future::pending().await;
-    }
-
     let mut reports = sessions.directory.copies.subscribe();
     let mut changes = sessions.store.subscribe();
     let mut sent = Relayed::new();

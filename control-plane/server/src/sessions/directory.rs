@@ -12,7 +12,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use towpath_state::{ClusterState, LiveWorkers, Reporter, WithoutKafka};
 use towpath_types::{ProcessId, SessionId, WorkerId};
-use towpath_wire::features;
 
 use super::live::LiveSession;
 use super::rate_limits::RateLimits;
@@ -265,23 +264,12 @@ impl Directory {
     /// Returns the workers that the planner may use. A worker that cannot use Kafka is excluded, so it keeps its units
     /// and gets no new ones. The exception is a draining worker, which is included so that the planner can empty it.
     pub(crate) fn plannable_workers(&self, state: &ClusterState) -> LiveWorkers {
-        let tenants = self.tenants.current();
         let is_draining = |id: &WorkerId| state.workers().get(id).is_some_and(|worker| worker.draining);
         let entries = self.lock();
         let plannable = entries.workers.iter().filter(|(id, entry)| {
             entry.live.is_some() && (entry.why_without_kafka().is_none() || is_draining(id))
         });
-        let live: LiveWorkers = plannable.map(|(id, _)| id.clone()).collect();
-        let sessions = entries.workers.values().filter_map(|entry| entry.live.as_ref());
-        let outdated = sessions.filter(|session| !session.offer.supports(features::TENANTS));
-        let outdated: BTreeSet<_> = outdated.map(|session| session.reporter.worker.clone()).collect();
-        if outdated.is_empty() || tenants.all().is_empty() {
-            return live;
-        }
-        let restricted = state
-            .list()
-            .filter(|name| tenants.owner_of(name.as_str()).is_some());
-        live.excluding(restricted.cloned().collect(), outdated)
+        plannable.map(|(id, _)| id.clone()).collect()
     }
 
     /// Why none of the connected workers can use Kafka. `None` if one can, or if none is connected.

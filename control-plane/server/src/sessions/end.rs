@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tonic::Status;
 use tonic::metadata::MetadataValue;
+use towpath_types::release::NUMBER;
 use towpath_types::{Chain, WorkerId};
 
 use super::messages::MessageError;
@@ -12,7 +13,7 @@ use crate::config::NEEDS_KAFKA;
 
 /// How long a new connection may take to register.
 pub(super) const REGISTRATION_DEADLINE: Duration = Duration::from_secs(10);
-/// The metadata key that marks the rejection of a worker from another cluster.
+/// The metadata key that marks the rejection of a worker that must stop its units.
 const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
 
 /// Why a session ended.
@@ -44,6 +45,13 @@ pub(super) enum SessionEnd {
         worker: WorkerId,
         source: IdentityMismatch,
     },
+    #[error("worker \"{worker}\" is too old for this cluster: upgrade this worker to release {NUMBER}")]
+    TooOld { worker: WorkerId },
+    #[error(
+        "worker \"{worker}\" is more than one release ahead of the control plane, which runs {NUMBER}: upgrade the nodes \
+         first, one release at a time"
+    )]
+    TooNew { worker: WorkerId },
     #[error("the cluster is waiting for its registered workers to report its identity: register again")]
     IdentityPending,
     #[error("the registration could not be written")]
@@ -86,7 +94,7 @@ impl SessionEnd {
             Self::NeverRegistered => Some(Status::deadline_exceeded(text)),
             Self::BadRegistration(_) | Self::BadMessage(_) => Some(Status::invalid_argument(text)),
             Self::NotWritten(_) | Self::IdentityPending | Self::Stopping => Some(Status::unavailable(text)),
-            Self::Foreign { .. } => {
+            Self::Foreign { .. } | Self::TooOld { .. } | Self::TooNew { .. } => {
                 let mut status = Status::failed_precondition(text);
                 let mark = MetadataValue::from_static("true");
                 status.metadata_mut().insert(FOREIGN_WORKER_METADATA, mark);

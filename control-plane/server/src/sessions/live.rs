@@ -10,10 +10,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use towpath_state::Reporter;
 use towpath_types::ProcessId;
-use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
+use towpath_wire::{previous_release, v1};
 
 use super::questions::{AskError, Questions};
 use super::registration::{Offer, WorkerPort};
@@ -176,7 +176,8 @@ impl LiveSession {
     }
 
     /// Queues a message. Waits while the queue is full.
-    pub(super) async fn send(&self, message: Message) -> Result<(), AskError> {
+    pub(super) async fn send(&self, mut message: Message) -> Result<(), AskError> {
+        previous_release::flag_message(&mut message);
         let message = v1::ControlMessage {
             message: Some(message),
         };

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 use towpath_state::{HeldUnit, Plugin, Registration, Replaces, Reporter};
-use towpath_types::copy::{EMBED, ORDERED, WHERE};
+use towpath_types::copy::ORDERED;
 use towpath_types::missing_class::LoadFailures;
 use towpath_types::target::TargetDeclaration;
 use towpath_types::{Epoch, Implementation, PluginKind, ProcessId, Protocol, SessionId, UnitId, WorkerId};
 use towpath_wire::convert::{WireError, required_unit};
-use towpath_wire::v1;
+use towpath_wire::{previous_release, v1};
 
 /// Maximum number of ports to probe per worker.
 const MAX_PORTS: usize = 4;
@@ -51,22 +51,13 @@ pub(crate) enum RegistrationError {
 pub(crate) struct Offer {
     pub(crate) plugins: Vec<OfferedPlugin>,
     pub(crate) load_failures: LoadFailures,
-    /// Whether the worker supports assignment deltas.
-    pub(crate) takes_changes: bool,
+    pub(crate) protocol: Protocol,
     /// The ports at which the worker claims to listen.
     pub(super) ports: Vec<WorkerPort>,
     /// The worker's `group.id`. Empty for a standalone worker.
     pub(super) group_id: String,
-    /// The optional features that the worker supports, from [`towpath_wire::features`].
-    pub(super) features: Vec<String>,
     /// The worker's `status.failed.after.ms`, if it is enabled.
     pub(crate) failed_after: Option<Duration>,
-}
-
-impl Offer {
-    pub(crate) fn supports(&self, feature: &str) -> bool {
-        self.features.iter().any(|own| own == feature)
-    }
 }
 
 #[derive(Debug)]
@@ -96,8 +87,6 @@ pub(crate) struct Registered {
     pub(crate) offer: Offer,
     /// The worker's Kafka cluster ID. Empty if the worker does not know it yet.
     pub(crate) kafka_cluster_id: String,
-    /// Whether the worker supports the `confirm` handshake.
-    pub(crate) confirms: bool,
 }
 
 impl Registered {
@@ -122,6 +111,7 @@ pub(crate) fn read(
         return Err(RegistrationError::NoWorkerId);
     }
 
+    let protocol = previous_release::worker_protocol(&register);
     let plugins = register
         .plugins
         .into_iter()
@@ -134,8 +124,8 @@ pub(crate) fn read(
         process: Some(register.process_id)
             .filter(|id| !id.is_empty())
             .map(ProcessId::from),
-        replaces: Replaces::Anyone,
-        protocol: Protocol::default(),
+        replaces: Replaces::Nobody,
+        protocol,
         address: register.worker_id,
         version: register.version,
         labels: register.labels.into_iter().collect(),
@@ -148,9 +138,8 @@ pub(crate) fn read(
         offer: Offer {
             plugins,
             load_failures: register.load_failures.into_iter().collect(),
-            takes_changes: register.takes_changes,
+            protocol,
             group_id: register.group_id,
-            features: register.features,
             failed_after: register.failed_after_ms.map(Duration::from_millis),
             ports: register
                 .ports
@@ -161,7 +150,6 @@ pub(crate) fn read(
                 .collect(),
         },
         kafka_cluster_id: register.kafka_cluster_id,
-        confirms: register.confirms,
     })
 }
 
@@ -203,8 +191,7 @@ fn offered(plugin: v1::RegisteredPlugin) -> Option<Result<OfferedPlugin, Registr
 
 fn replicated(plugin: &OfferedPlugin) -> Plugin {
     // A text search suffices for the compact JSON of a worker, and parsing all keys would slow every registration.
-    let has_key = |key: &str| plugin.keys.get().contains(&format!(r#""name":"{key}""#));
-    let copy_keys = Plugin::COPY_KEYS.iter().filter(|key| has_key(key));
+    let has_ordered_key = plugin.keys.get().contains(&format!(r#""name":"{ORDERED}""#));
 
     Plugin {
         class: plugin.class.clone(),
@@ -217,9 +204,7 @@ fn replicated(plugin: &OfferedPlugin) -> Plugin {
         kind: plugin.kind,
         version: plugin.version.clone().unwrap_or_default(),
         implementation: plugin.implementation,
-        has_ordered_copies: plugin.implementation == Some(Implementation::Native) && has_key(ORDERED),
-        has_shaping: has_key(WHERE) || has_key(EMBED),
-        copy_keys: copy_keys.map(|key| (*key).to_owned()).collect(),
+        has_ordered_copies: plugin.implementation == Some(Implementation::Native) && has_ordered_key,
     }
 }
 

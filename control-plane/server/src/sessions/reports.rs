@@ -150,7 +150,7 @@ async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<()
         log,
         Message::GapReportHandled(v1::GapReportHandled {
             unit,
-            is_stored: true,
+            ..v1::GapReportHandled::default()
         }),
     )
     .await;
@@ -254,7 +254,7 @@ async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result
                 error: None,
                 in_kafka: messages::kafka_offsets_of(state, &connector),
                 notes: notes_of(state, &connector),
-                stores_notes: true,
+                ..v1::OffsetsFound::default()
             }),
             Some(error) => v1::OffsetsFound {
                 request_id,

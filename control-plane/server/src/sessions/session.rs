@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tonic::{Code, Streaming};
 use towpath_raft::Reads as _;
 use towpath_state::{Command, Registration, Replaces};
-use towpath_types::{Chain, SessionId};
+use towpath_types::{Chain, Protocol, SessionId};
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
@@ -63,7 +63,7 @@ pub(super) async fn run(sessions: Sessions, mut inbound: Inbound, outbound: Outb
 
     let worker = &session.reporter.worker;
     tracing::info!(%worker, session = %session.reporter.session, "worker registered");
-    let ending = serve(&sessions, &session, inbound).await;
+    let ending = Box::pin(serve(&sessions, &session, inbound)).await;
 
     session.questions.end();
     sessions.directory.close(&session);
@@ -97,6 +97,10 @@ async fn begin(
         group_id: &registered.offer.group_id,
         kafka_cluster_id: &registered.kafka_cluster_id,
     };
+    let protocol = registered.offer.protocol;
+    sessions
+        .store
+        .read_local(|state| admission::check_protocol(state, &reporter.worker, protocol))?;
     admission::admit(sessions, claim).await?;
     if let Some(process) = &registered.registration.process
         && sessions.directory.is_taken(&reporter.worker, process)
@@ -158,10 +162,9 @@ async fn introduce(
         // A worker that still runs units is the same process, reconnecting after a lost connection.
         registration.resumes.clone_from(&known);
     }
-    if registered.confirms {
-        registration.replaces = known.map_or(Replaces::Nobody, Replaces::Session);
-        confirm(inbound, outbound).await?;
-    }
+    registration.replaces = known.map_or(Replaces::Nobody, Replaces::Session);
+
+    confirm(inbound, outbound).await?;
     Ok(registered)
 }
 
@@ -197,10 +200,8 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         session_id: session.reporter.session.as_str().to_owned(),
         lease_ms: millis(lease),
         heartbeat_interval_ms: millis(lease / HEARTBEATS_PER_LEASE),
-        takes_parts: true,
-        takes_health_reports: true,
-        takes_gap_reports: true,
-        takes_copy_reports: true,
+        protocol: Protocol::CURRENT.get(),
+        ..v1::Registered::default()
     });
     if session.send(greeting).await.is_err() {
         return SessionEnd::Closed;
@@ -228,7 +229,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         ending = task_sets::write(log, parts) => ending,
         ending = assignments::tell(sessions, session) => ending,
         ending = copy_relay::relay(sessions, session) => ending,
-        ending = Box::pin(send_verdicts(sessions, session)) => ending,
+        ending = send_verdicts(sessions, session) => ending,
         ending = ports::find(sessions, session) => ending,
         () = session.over.cancelled() => SessionEnd::Over,
         () = sessions.stop.cancelled() => SessionEnd::Stopping,
@@ -321,13 +322,6 @@ async fn hear(
             return Ok(());
         }
         Some(FromWorker::Register(_)) => return Err(SessionEnd::BadRegistration(RegistrationError::Twice)),
-        Some(FromWorker::TaskConfigs(configs)) => {
-            let part = v1::TaskConfigsPart {
-                configs: Some(configs),
-                more: false,
-            };
-            return send(&lanes.task_sets, part).await;
-        }
         Some(FromWorker::TaskConfigsPart(part)) => return send(&lanes.task_sets, part).await,
         Some(FromWorker::UnitReports(reports)) => {
             let reports = messages::unit_reports(reports).map_err(SessionEnd::BadMessage)?;

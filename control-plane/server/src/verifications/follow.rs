@@ -15,10 +15,10 @@ use towpath_state::{
     VerificationResult, VerificationStep, VerifiedTables,
 };
 use towpath_types::{Chain, ConnectorName, RateLimit, UnitState, WorkerId};
+use towpath_wire::v1;
 use towpath_wire::v1::verify_question::Wanted;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use super::messages::{stored_counts, stored_tables, wire_request};
 use super::requirements::{able_workers, check_aliases, check_scheduled_sink, check_sole_writer};
@@ -401,12 +401,6 @@ impl Follower {
         repair.connector = self.source.to_string();
         let worker = self.task_workers(self.source.as_str()).pop_first();
         let worker = worker.ok_or("the source task has no worker; repair again when it is running")?;
-        let session = self.directory.session(&worker);
-        if session.is_some_and(|session| !session.offer.supports(features::VERIFY)) {
-            return Err(format!(
-                "worker \"{worker}\" runs the source task but cannot repair; upgrade it"
-            ));
-        }
 
         match ask(
             &self.directory,
@@ -474,17 +468,13 @@ fn question(source: &str, id: &str, wanted: Wanted) -> Request {
     })
 }
 
-/// Sends a request to a worker. A worker that does not support verifications is treated as not connected.
 async fn ask(
     directory: &Directory,
     worker: &WorkerId,
     request: Request,
     deadline: Duration,
 ) -> Result<Answer, AskError> {
-    let session = directory.session(worker);
-    let session = session
-        .filter(|session| session.offer.supports(features::VERIFY))
-        .ok_or(AskError::Gone)?;
+    let session = directory.session(worker).ok_or(AskError::Gone)?;
     session.ask(request, deadline).await
 }
 

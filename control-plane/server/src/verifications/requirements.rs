@@ -11,7 +11,6 @@ use towpath_schedule::VERIFY_SINK;
 use towpath_state::{ClusterState, Connector, VerificationRequest};
 use towpath_types::debezium::native_connector;
 use towpath_types::{ConnectorKind, ErrorCode, TargetState};
-use towpath_wire::features;
 
 pub(super) use self::aliases::check_aliases;
 pub(super) use self::writers::check_sole_writer;
@@ -96,16 +95,15 @@ pub(crate) fn able_workers(
     let mut workers = directory.sessions();
     workers.retain(|session| {
         let worker = state.workers().get(&session.reporter.worker);
-        session.offer.supports(features::VERIFY)
-            && worker.is_some_and(|worker| {
-                connectors
-                    .iter()
-                    .all(|(_, one)| ClusterState::can_run(one, worker))
-            })
+        worker.is_some_and(|worker| {
+            connectors
+                .iter()
+                .all(|(_, one)| ClusterState::can_run(one, worker))
+        })
     });
     if workers.is_empty() {
-        let reason = "no connected worker supports verification, has the plugins of the source and the sink, and meets \
-                      the `worker.selector` of both; start or upgrade one";
+        let reason = "no connected worker has the plugins of the source and the sink, and meets the `worker.selector` of \
+                      both; start one";
         return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, reason));
     }
 

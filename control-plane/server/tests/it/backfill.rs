@@ -19,7 +19,6 @@ use crate::workers::given_back;
 /// Starts a worker whose classes have the key of the native CDC connectors.
 async fn join(cluster: &Cluster) -> ScriptedWorker {
     let mut options = WorkerOptions::named("worker-1:8083");
-    options.features = vec![towpath_wire::features::CHECK_OFFSETS.to_owned()];
     for plugin in &mut options.plugins {
         plugin.keys_json = json!([{"name": "debezium.version"}]).to_string();
     }

@@ -1,13 +1,13 @@
-//! Tests of ordered copies on the leader: relayed reports, the status, resyncs, verdicts and older workers.
+//! Tests of ordered copies on the leader: relayed reports, the status, resyncs, verdicts and placement.
 
 use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_types::UnitId;
+use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::copies_client::CopiesClient;
 use towpath_wire::v1::reported_table::{Load, State};
 use towpath_wire::v1::worker_message::Message as FromWorker;
-use towpath_wire::{features, v1};
 
 use crate::cluster::{Answer, Cluster, source_config};
 use crate::grpc::channel;
@@ -15,7 +15,6 @@ use crate::worker::{ScriptedWorker, WorkerOptions};
 
 pub(crate) fn able_worker(id: &str) -> WorkerOptions {
     let mut options = WorkerOptions::named(id);
-    options.features = vec![features::ORDERED_COPIES.to_owned(), features::TENANTS.to_owned()];
     for plugin in &mut options.plugins {
         plugin.keys_json = json!([{"name": "debezium.version"}, {"name": "copy.ordered"}]).to_string();
     }
@@ -332,75 +331,18 @@ async fn resync_stores_its_id_in_the_offset_and_replaces_backfills() {
 }
 
 #[tokio::test]
-async fn ordered_copy_is_neither_validated_nor_run_by_an_older_worker() {
-    let (cluster, older) = Cluster::with_worker().await;
-    assert!(
-        put(&cluster, "in", &source("db"))
-            .await
-            .message()
-            .contains("too old")
-    );
-    let newer = start(&cluster).await;
-    assert_eq!((older.running().len(), newer.running().len()), (0, 4));
+async fn ordered_copy_runs_only_where_its_plugin_has_the_format() {
+    let (cluster, other) = Cluster::with_worker().await;
+    let able = start(&cluster).await;
+    assert_eq!((other.running().len(), able.running().len()), (0, 4));
 
-    newer.say(FromWorker::Goodbye(v1::Goodbye {})).await;
+    able.say(FromWorker::Goodbye(v1::Goodbye {})).await;
     cluster
         .wait_for("/connectors/in/health", |health| {
-            health.text.contains("with `copy.ordered`: upgrade one")
+            health.text.contains("with `copy.ordered`: start one")
         })
         .await;
-    assert!(older.running().is_empty());
-    cluster.stop().await;
-}
-
-#[tokio::test]
-async fn row_condition_is_not_run_by_a_worker_that_would_ignore_it() {
-    let cluster = Cluster::in_memory().await;
-    let worker = ScriptedWorker::start(cluster.grpc, able_worker("old:8083")).await;
-    let mut config = source("db");
-    config["copy.where"] = json!("t: id = 1");
-    assert_eq!(put(&cluster, "in", &config).await.status, 201);
-    cluster
-        .wait_for("/connectors/in/health", |health| {
-            health.text.contains("with `copy.where`: upgrade one")
-        })
-        .await;
-    assert!(worker.running().is_empty());
-
-    let mut options = able_worker("new:8083");
-    for plugin in &mut options.plugins {
-        let keys = ["debezium.version", "copy.ordered", "copy.where"];
-        plugin.keys_json = json!(keys.map(|name| json!({"name": name}))).to_string();
-    }
-    let newer = ScriptedWorker::start(cluster.grpc, options).await;
-    cluster.wait_until_running("in", 1).await;
-    assert_eq!((worker.running().len(), newer.running().len()), (0, 2));
-
-    newer.say(FromWorker::Goodbye(v1::Goodbye {})).await;
-    cluster
-        .wait_for("/connectors/in/health", |health| {
-            health.text.contains("with `copy.where`: upgrade one")
-        })
-        .await;
-    assert!(worker.running().is_empty());
-    cluster.stop().await;
-}
-
-#[tokio::test]
-async fn safety_settings_are_not_run_by_a_worker_that_would_ignore_them() {
-    let cluster = Cluster::in_memory().await;
-    let worker = ScriptedWorker::start(cluster.grpc, able_worker("old:8083")).await;
-    for key in ["copy.lockstep", "copy.embed.only"] {
-        let mut config = sink("in");
-        config[key] = json!("true");
-        assert_eq!(put(&cluster, key, &config).await.status, 201);
-        cluster
-            .wait_for(&format!("/connectors/{key}/health"), |health| {
-                health.text.contains(&format!("with `{key}`: upgrade one"))
-            })
-            .await;
-    }
-    assert!(worker.running().is_empty());
+    assert!(other.running().is_empty());
     cluster.stop().await;
 }
 

@@ -3,9 +3,9 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_types::{ConnectorName, UnitId};
+use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
-use towpath_wire::{features, v1};
 
 use crate::cluster::{Cluster, source_config};
 use crate::worker::{ScriptedWorker, WorkerOptions};
@@ -40,7 +40,7 @@ async fn hear_share(worker: &ScriptedWorker, expected: Option<u32>) {
 async fn a_limit_is_added_changed_and_removed_without_restarting_the_task() {
     let cluster = Cluster::in_memory().await;
     let options = WorkerOptions {
-        features: vec![features::RATE_LIMITS.to_owned()],
+        hears_shares: true,
         ..WorkerOptions::named("worker-1:8083")
     };
     let worker = ScriptedWorker::start(cluster.grpc, options).await;
@@ -68,19 +68,6 @@ async fn a_limit_is_added_changed_and_removed_without_restarting_the_task() {
     worker
         .wait_until_running(|running| running[&task] > started)
         .await;
-}
-
-#[tokio::test]
-async fn a_worker_that_cannot_enforce_a_limit_is_named_in_a_warning() {
-    let (cluster, _older) = Cluster::with_worker().await;
-    put(&cluster, &[("byte.rate.limit", json!("1000"))]).await;
-    cluster.wait_until_running("orders", 1).await;
-    let warnings = cluster.get("/connectors/orders/warnings").await;
-    let text = &warnings.text;
-    assert!(
-        text.contains("byte.rate.limit") && text.contains("not enforced on worker worker-1:8083"),
-        "{text}"
-    );
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ mod script;
 mod secrets;
 mod sessions;
 mod transport;
+mod upgrade;
 mod verdicts;
 mod verifications;
 mod worker;

@@ -155,7 +155,7 @@ async fn resumed_rest_log_read_returns_new_lines_and_reports_gaps() {
 }
 
 #[tokio::test]
-async fn load_is_reported_by_workers_that_support_monitoring() {
+async fn load_and_logs_name_a_worker_that_answers_with_an_error() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("orders").await;
     cluster.wait_until_running("orders", 1).await;

@@ -7,7 +7,7 @@ use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::Cluster;
-use crate::worker::{ScriptedWorker, WorkerOptions};
+use crate::worker::{ScriptedWorker, WorkerOptions, whole_task_set};
 
 const KIB: usize = 1024;
 
@@ -112,7 +112,7 @@ async fn oversized_task_configs_fail_only_their_connector() {
 async fn assignment_changes_are_incremental_and_chunked_when_large() {
     let cluster = Cluster::in_memory().await;
     let options = WorkerOptions {
-        takes_changes: true,
+        follows_assignment: false,
         ..WorkerOptions::named("worker-1:8083")
     };
     let worker = ScriptedWorker::start(cluster.grpc, options).await;
@@ -133,7 +133,7 @@ async fn assignment_changes_are_incremental_and_chunked_when_large() {
         configs: vec![config(60 * KIB); 5],
         connector_revision: instance.connector_revision,
     };
-    worker.say(FromWorker::TaskConfigs(configs)).await;
+    worker.say(whole_task_set(configs)).await;
     let (first, second) = (next().await, next().await);
     assert_eq!((first.more, second.more), (true, false));
     assert_eq!((first.units.len(), second.units.len()), (3, 2));

@@ -194,19 +194,6 @@ async fn registration_is_rejected_if_the_worker_does_not_confirm_first() {
 }
 
 #[tokio::test]
-async fn older_worker_registers_without_the_confirmation_step() {
-    let cluster = Cluster::in_memory().await;
-    let options = WorkerOptions {
-        confirms: false,
-        ..WorkerOptions::named("w:8083")
-    };
-    let worker = ScriptedWorker::start(cluster.grpc, options).await;
-    cluster.create("c").await;
-    worker.wait_until_running(|units| units.len() == 2).await;
-    cluster.stop().await;
-}
-
-#[tokio::test]
 async fn offset_commits_are_stored_only_for_the_current_epoch() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;

@@ -4,9 +4,9 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_rest::health::ConnectorHealth;
 use towpath_types::{ConnectorName, UnitId};
+use towpath_wire::v1;
 use towpath_wire::v1::verdicts_client::VerdictsClient;
 use towpath_wire::v1::worker_message::Message as FromWorker;
-use towpath_wire::{features, v1};
 
 use crate::cluster::Cluster;
 use crate::grpc::channel;
@@ -19,10 +19,7 @@ fn task() -> UnitId {
 }
 
 fn options() -> WorkerOptions {
-    WorkerOptions {
-        features: vec![features::HEALTH.to_owned()],
-        ..WorkerOptions::named("worker-1:8083")
-    }
+    WorkerOptions::named("worker-1:8083")
 }
 
 fn missing_file() -> v1::HealthReason {
@@ -177,7 +174,7 @@ async fn verdict_of_a_new_leader_is_partial_until_the_worker_reports() {
 }
 
 #[tokio::test]
-async fn verdict_with_an_older_worker_comes_from_its_states() {
+async fn verdict_comes_from_the_states_until_the_findings_are_reported() {
     let cluster = Cluster::in_memory().await;
     let worker = start_connector(&cluster, WorkerOptions::named("worker-1:8083")).await;
     wait_for(&cluster, "healthy", true).await;

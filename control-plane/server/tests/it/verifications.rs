@@ -6,12 +6,12 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_raft::{MemoryStore, Reads as _};
 use towpath_state::ClusterState;
+use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::verify_question::Wanted;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use crate::cluster::Cluster;
 use crate::worker::{ScriptedWorker, WorkerOptions};
@@ -29,7 +29,6 @@ pub(crate) fn is_for_test(request: &v1::WorkerRequest) -> bool {
 
 pub(crate) fn options(id: &str) -> WorkerOptions {
     let mut options = WorkerOptions::named(id);
-    options.features = vec![features::TENANTS.to_owned(), features::VERIFY.to_owned()];
     options.plugins.push(v1::RegisteredPlugin {
         class: CDC_CLASS.to_owned(),
         r#type: "source".to_owned(),

@@ -12,7 +12,8 @@ use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
-use towpath_types::UnitId;
+use towpath_types::{Protocol, UnitId};
+use towpath_wire::assignment::Assignment;
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
@@ -30,10 +31,11 @@ pub(crate) struct WorkerOptions {
     pub(crate) id: String,
     /// The process ID that the worker reports.
     pub(crate) process: String,
-    /// Whether the worker supports the `confirm` handshake. Older versions do not.
-    pub(crate) confirms: bool,
-    /// Whether the worker asks for assignment deltas. It does not apply them; the test receives them instead.
-    pub(crate) takes_changes: bool,
+    pub(crate) protocol: Protocol,
+    /// Whether the worker applies its assignment. Otherwise the test receives the changes.
+    pub(crate) follows_assignment: bool,
+    /// Whether the test receives the shares of rate limits.
+    pub(crate) hears_shares: bool,
     /// The value of the worker's `zone` label.
     pub(crate) zone: &'static str,
     pub(crate) plugins: Vec<v1::RegisteredPlugin>,
@@ -41,15 +43,13 @@ pub(crate) struct WorkerOptions {
     pub(crate) running: BTreeMap<UnitId, u64>,
     /// Whether the worker responds to requests. Otherwise the test receives them.
     pub(crate) answers: bool,
-    /// Whether the worker supports log and load requests. Older versions do not.
+    /// Whether the worker answers log and load requests without an error.
     pub(crate) knows_monitoring: bool,
     /// The lease that the worker expects to be granted.
     pub(crate) lease: Duration,
     pub(crate) group_id: &'static str,
     /// The Kafka cluster ID that the worker reports. Empty if the worker has not reached Kafka.
     pub(crate) kafka_cluster_id: &'static str,
-    /// The optional features that the worker announces.
-    pub(crate) features: Vec<String>,
 }
 
 impl WorkerOptions {
@@ -57,8 +57,9 @@ impl WorkerOptions {
         Self {
             id: id.to_owned(),
             process: format!("process of {id}"),
-            confirms: true,
-            takes_changes: false,
+            protocol: Protocol::CURRENT,
+            follows_assignment: true,
+            hears_shares: false,
             zone: "a",
             plugins: script::plugins(),
             running: BTreeMap::new(),
@@ -67,7 +68,6 @@ impl WorkerOptions {
             lease: LONG_LEASE,
             group_id: "connect-cluster",
             kafka_cluster_id: "CLUSTERID",
-            features: Vec::new(),
         }
     }
 }
@@ -104,6 +104,8 @@ struct Shared {
     /// Whether the worker ignores assignments, as a stopping worker does.
     is_leaving: AtomicBool,
     answers: bool,
+    follows_assignment: bool,
+    hears_shares: bool,
     /// The connectors for which the worker received `ForgetTopics`.
     forgotten: Mutex<Vec<String>>,
     loggers: Mutex<v1::Loggers>,
@@ -121,9 +123,7 @@ impl ScriptedWorker {
     pub(crate) async fn over(channel: tonic::transport::Channel, options: WorkerOptions) -> Self {
         let mut client = WorkerSessionsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let (says, mut inbound) = open(&mut client, &options).await;
-        if options.confirms {
-            confirm(&says, &mut inbound).await;
-        }
+        confirm(&says, &mut inbound).await;
         let first = inbound.message().await.unwrap().unwrap().message.unwrap();
         let ToWorker::Registered(registered) = first else {
             panic!("expected `registered`, got {first:?}")
@@ -136,6 +136,8 @@ impl ScriptedWorker {
             is_silent: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
             answers: options.answers,
+            hears_shares: options.hears_shares,
+            follows_assignment: options.follows_assignment,
             forgotten: Mutex::default(),
             loggers: Mutex::new(script::loggers()),
             knows_monitoring: options.knows_monitoring,
@@ -297,9 +299,7 @@ fn registration(options: &WorkerOptions) -> v1::Register {
             .collect(),
         group_id: options.group_id.into(),
         process_id: options.process.clone(),
-        confirms: options.confirms,
-        takes_changes: options.takes_changes,
-        features: options.features.clone(),
+        protocol: options.protocol.get(),
         ..v1::Register::default()
     }
 }
@@ -346,16 +346,20 @@ async fn follow(
     hears: mpsc::Sender<ToWorker>,
     shared: Arc<Shared>,
 ) {
+    let mut assignment = Assignment::default();
     while let Ok(Some(message)) = inbound.message().await {
         match message.message.unwrap() {
-            ToWorker::Assignment(assignment) if !shared.is_leaving.load(Ordering::Relaxed) => {
-                follow_assignment(assignment, &says, &shared).await;
+            ToWorker::AssignmentChange(change) if shared.follows_assignment => {
+                if assignment.apply(change) && !shared.is_leaving.load(Ordering::Relaxed) {
+                    follow_assignment(&assignment, &says, &shared).await;
+                }
             }
             ToWorker::Request(request) if crate::verifications::is_for_test(&request) => {
                 hears.send(ToWorker::Request(request)).await.unwrap();
             }
             ToWorker::Request(request) if shared.answers => answer(request, &says, &shared).await,
-            ToWorker::HeartbeatAck(_) | ToWorker::Assignment(_) => {}
+            ToWorker::RateShares(_) if !shared.hears_shares => {}
+            ToWorker::HeartbeatAck(_) => {}
             other => hears.send(other).await.unwrap(),
         }
     }
@@ -425,13 +429,9 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
 }
 
 /// Applies an assignment and reports the units that changed.
-async fn follow_assignment(
-    assignment: v1::Assignment,
-    says: &mpsc::Sender<v1::WorkerMessage>,
-    shared: &Shared,
-) {
-    let changed = shared.take_up(&assignment.units);
-    let releases = assignment.releases.into_iter().map(|release| v1::UnitReport {
+async fn follow_assignment(assignment: &Assignment, says: &mpsc::Sender<v1::WorkerMessage>, shared: &Shared) {
+    let changed = shared.take_up(assignment);
+    let releases = assignment.releases.iter().cloned().map(|release| v1::UnitReport {
         unit: release.unit,
         epoch: release.epoch,
         ended: true,
@@ -452,11 +452,11 @@ async fn follow_assignment(
 
 impl Shared {
     /// Updates the running units. Returns those that start a new run or have a new target state.
-    fn take_up(&self, units: &[v1::DesiredUnit]) -> Vec<v1::DesiredUnit> {
+    fn take_up(&self, assignment: &Assignment) -> Vec<v1::DesiredUnit> {
         let mut running = self.running.lock().unwrap();
         let mut targets = self.targets.lock().unwrap();
-        let wanted: BTreeMap<UnitId, &v1::DesiredUnit> = units
-            .iter()
+        let wanted: BTreeMap<UnitId, &v1::DesiredUnit> = assignment
+            .units()
             .map(|desired| (desired.unit.clone().unwrap().try_into().unwrap(), desired))
             .collect();
         running.retain(|unit, _| wanted.contains_key(unit));
@@ -509,7 +509,14 @@ async fn publish_tasks(desired: v1::DesiredUnit, says: &mpsc::Sender<v1::WorkerM
         configs: script::task_configs(&config),
         connector_revision: desired.connector_revision,
     };
-    say(says, FromWorker::TaskConfigs(configs)).await;
+    say(says, whole_task_set(configs)).await;
+}
+
+pub(crate) fn whole_task_set(configs: v1::TaskConfigs) -> FromWorker {
+    FromWorker::TaskConfigsPart(v1::TaskConfigsPart {
+        configs: Some(configs),
+        more: false,
+    })
 }
 
 /// Reports the topic that a task uses.

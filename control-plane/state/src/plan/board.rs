@@ -86,9 +86,9 @@ pub(super) struct Board<'a> {
     workers: Vec<&'a WorkerId>,
     placed: Vec<PlacedUnits>,
     numbers: BTreeMap<&'a WorkerId, usize>,
-    /// Placement class numbers. The key is a connector's plugin class, its selector, whether it runs in Java, whether
-    /// it is an ordered copy, and whether any workers are excluded for it.
-    classes: BTreeMap<(&'a str, &'a str, bool, bool, bool), usize>,
+    /// Placement class numbers. The key is a connector's plugin class, its selector, whether it runs in Java, and
+    /// whether it is an ordered copy.
+    classes: BTreeMap<(&'a str, &'a str, bool, bool), usize>,
     /// Whether a worker can run a placement class, indexed as `[class][worker]`.
     can_run: Vec<Vec<bool>>,
     /// The placement class of each connector, by rank.
@@ -126,12 +126,8 @@ impl<'a> Board<'a> {
     }
 
     /// Adds the connector of the next rank, and returns its placement class.
-    pub(super) fn add_connector(
-        &mut self,
-        connector: &'a Connector,
-        excluded: Option<&BTreeSet<WorkerId>>,
-    ) -> usize {
-        let class = self.class_of(connector, excluded);
+    pub(super) fn add_connector(&mut self, connector: &'a Connector) -> usize {
+        let class = self.class_of(connector);
         self.class_by_rank.push(class);
         class
     }
@@ -145,22 +141,21 @@ impl<'a> Board<'a> {
     }
 
     /// Returns the connector's placement class. Connectors in one class can run on the same workers.
-    fn class_of(&mut self, connector: &'a Connector, excluded: Option<&BTreeSet<WorkerId>>) -> usize {
+    fn class_of(&mut self, connector: &'a Connector) -> usize {
         let class = (
             connector.class(),
             connector.selector(),
             connector.runs_in_java(),
             connector.config.is_ordered_copy(),
-            excluded.is_some(),
         );
         if let Some(number) = self.classes.get(&class) {
             return *number;
         }
         let needs = Needs::for_connector(connector);
-        let can_run = self.workers.iter().map(|id| {
-            needs.are_met_by(&self.state.workers()[*id])
-                && excluded.is_none_or(|excluded| !excluded.contains(*id))
-        });
+        let can_run = self
+            .workers
+            .iter()
+            .map(|id| needs.are_met_by(&self.state.workers()[*id]));
         self.can_run.push(can_run.collect());
         self.classes.insert(class, self.can_run.len() - 1);
         self.can_run.len() - 1

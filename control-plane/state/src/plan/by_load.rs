@@ -33,7 +33,7 @@ struct Move {
 
 struct Balancer<'b, 'a> {
     board: &'b mut Board<'a>,
-    /// Whether a worker's load is known. An older worker reports none, and neither gives nor takes tasks.
+    /// Whether a worker's load is known. One that has reported none neither gives nor takes tasks.
     is_measured: Vec<bool>,
     target: u64,
     budget: usize,

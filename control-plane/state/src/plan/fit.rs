@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use towpath_types::copy::ORDERED;
-use towpath_types::{ConnectorConfig, Implementation, Selector, WorkerId};
+use towpath_types::{Implementation, Selector, WorkerId};
 
-use crate::model::{shaping_key, used_copy_keys};
 use crate::{ClusterState, Connector, Worker};
 
 /// Connected workers that get no units because they cannot use Kafka, each with the reason.
@@ -20,12 +19,8 @@ pub enum PlacementError {
     NoPlugin { class: String, draining: usize },
     #[error("no worker can run `{class}` in Java{}: one needs Java, and the jars on its `plugin.path`", draining_note(.draining))]
     NoJar { class: String, draining: usize },
-    #[error("no worker can run `{class}` with `{key}`{}: upgrade one", draining_note(.draining))]
-    NoOrderedCopies {
-        class: String,
-        key: &'static str,
-        draining: usize,
-    },
+    #[error("no worker can run `{class}` with `{ORDERED}`{}: start one that has the built-in connector", draining_note(.draining))]
+    NoOrderedCopies { class: String, draining: usize },
     #[error(
         "no worker with the plugin `{class}` meets `{requirement}` of `worker.selector`{}: start one whose \
          `worker.labels` do, or change the selector",
@@ -69,7 +64,6 @@ pub(super) struct Needs<'a> {
     class: &'a str,
     runs_in_java: bool,
     is_ordered_copy: bool,
-    config: &'a ConnectorConfig,
     /// `None` if the selector cannot be parsed, which validation normally prevents. No worker matches then.
     selector: Option<Selector>,
 }
@@ -80,7 +74,6 @@ impl<'a> Needs<'a> {
             class: connector.class(),
             runs_in_java: connector.runs_in_java(),
             is_ordered_copy: connector.config.is_ordered_copy(),
-            config: &connector.config,
             selector: connector.selector().parse().ok(),
         }
     }
@@ -92,7 +85,7 @@ impl<'a> Needs<'a> {
 
     fn plugin_is_on(&self, worker: &Worker) -> bool {
         if self.is_ordered_copy {
-            worker.can_copy(self.class, self.config)
+            worker.can_copy(self.class)
         } else if self.runs_in_java {
             worker.has_connector(self.class, Implementation::Java)
         } else {
@@ -174,11 +167,7 @@ fn obstacle(
         .filter(|worker| needs.plugin_is_on(worker))
         .collect();
     if able.is_empty() && needs.is_ordered_copy {
-        let key = used_copy_keys(needs.config)
-            .next()
-            .or(shaping_key(needs.config))
-            .unwrap_or(ORDERED);
-        return Some(PlacementError::NoOrderedCopies { class, key, draining });
+        return Some(PlacementError::NoOrderedCopies { class, draining });
     }
     if able.is_empty() && needs.runs_in_java {
         return Some(PlacementError::NoJar { class, draining });

@@ -24,7 +24,7 @@ mod zones;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use towpath_types::{ConnectorName, WorkerId};
+use towpath_types::WorkerId;
 
 use self::board::{Board, Kind, Origin};
 pub use self::fit::{PlacementError, WithoutKafka};
@@ -40,27 +40,9 @@ const MAX_UNITS_PER_COMMAND: usize = 1_000;
 /// The workers that can currently accept or release units. A registered worker outside this set keeps its units until
 /// it is removed, but gets no new ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LiveWorkers(BTreeSet<WorkerId>, Exclusion);
-
-/// Connectors that must not run on certain workers, for a reason that is not in the replicated state.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Exclusion {
-    connectors: BTreeSet<ConnectorName>,
-    workers: BTreeSet<WorkerId>,
-}
+pub struct LiveWorkers(BTreeSet<WorkerId>);
 
 impl LiveWorkers {
-    /// Keeps the units of these connectors off these workers.
-    #[must_use]
-    pub fn excluding(self, connectors: BTreeSet<ConnectorName>, workers: BTreeSet<WorkerId>) -> Self {
-        Self(self.0, Exclusion { connectors, workers })
-    }
-
-    /// Returns the workers that must not run this connector, if there are any. They are the same for all such connectors.
-    fn excluded_for(&self, connector: &ConnectorName) -> Option<&BTreeSet<WorkerId>> {
-        self.1.connectors.contains(connector).then_some(&self.1.workers)
-    }
-
     pub fn contains(&self, worker: &WorkerId) -> bool {
         self.0.contains(worker)
     }
@@ -68,7 +50,7 @@ impl LiveWorkers {
 
 impl FromIterator<WorkerId> for LiveWorkers {
     fn from_iter<I: IntoIterator<Item = WorkerId>>(workers: I) -> Self {
-        Self(workers.into_iter().collect(), Exclusion::default())
+        Self(workers.into_iter().collect())
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) fn survey<'a>(
     let mut survey = UnitInventory::default();
     let cluster_average = loads.and_then(Loads::average_points).unwrap_or(IDLE_POINTS);
     for (rank, (name, connector)) in state.tables.connectors.iter().enumerate() {
-        let class = board.add_connector(connector, live.excluded_for(name));
+        let class = board.add_connector(connector);
         let measured = loads.map_or(&[][..], |loads| loads.for_connector(name));
         let estimate = average_points(measured).unwrap_or(cluster_average);
 

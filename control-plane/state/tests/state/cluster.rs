@@ -49,8 +49,6 @@ pub(crate) fn plugin(class: &str) -> Plugin {
         version: "1.0".to_owned(),
         implementation: None,
         has_ordered_copies: false,
-        has_shaping: false,
-        copy_keys: Vec::new(),
     }
 }
 

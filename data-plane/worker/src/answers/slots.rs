@@ -8,8 +8,7 @@ use towpath_wire::v1::worker_request::Request;
 
 /// The maximum number of concurrent requests of users. Further ones are rejected immediately.
 const MAX_USER_REQUESTS: usize = 64;
-/// The maximum number of concurrent background requests, which open Kafka clients or read secrets. Only a control plane
-/// of an earlier release sends this many.
+/// The maximum number of concurrent background requests, which open Kafka clients or read secrets.
 const MAX_BACKGROUND_REQUESTS: usize = 32;
 
 #[derive(Debug)]

@@ -51,17 +51,6 @@ impl Assigned {
         }
         Ok(Some(self.wanted.clone()))
     }
-
-    /// Converts a complete assignment, which older control plane versions send instead of changes.
-    pub(super) fn whole(assignment: v1::Assignment) -> Result<Wanted, WireError> {
-        let change = v1::AssignmentChange {
-            revision: assignment.revision,
-            units: assignment.units,
-            releases: assignment.releases,
-            ..v1::AssignmentChange::default()
-        };
-        Ok(Self::default().change(change)?.unwrap_or_default())
-    }
 }
 
 #[cfg(test)]

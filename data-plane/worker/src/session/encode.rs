@@ -10,11 +10,11 @@ use towpath_runtime::offsets::{KafkaOffsetMarks, KeptOffsets, OffsetCommit};
 use towpath_runtime::unit::{AssignedRun, FenceOrder, Hold, TaskConfigsReport, UnitReport, UnitSpec};
 use towpath_telemetry::{PropagatedContext, SpanContext};
 use towpath_types::missing_class::LoadFailures;
-use towpath_types::{ConnectorKind, Epoch, Revision, TargetState, UnitId};
+use towpath_types::{ConnectorKind, Epoch, Protocol, Revision, TargetState, UnitId};
 use towpath_wire::convert::{WireError, required_unit};
 use towpath_wire::parts::parts;
-use towpath_wire::v1;
 use towpath_wire::v1::worker_message::Message as FromWorker;
+use towpath_wire::{previous_release, v1};
 
 use super::Identity;
 use crate::outbox::CommitAnswer;
@@ -24,21 +24,6 @@ use crate::reconcile::Desired;
 const MAX_OFFSET_BYTES: usize = 1024 * 1024;
 /// The approximate overhead of one entry in a message, in addition to its text.
 pub(super) const FRAME_BYTES: usize = 200;
-/// The features that this worker announces, from [`towpath_wire::features`].
-const FEATURES: &[&str] = &[
-    towpath_wire::features::CHECK_OFFSETS,
-    towpath_wire::features::CLEAN_UP,
-    towpath_wire::features::COPY_CHECKS,
-    towpath_wire::features::HEALTH,
-    towpath_wire::features::ORDERED_COPIES,
-    towpath_wire::features::PIPELINE_STATUS,
-    towpath_wire::features::PREVIEW,
-    towpath_wire::features::RATE_LIMITS,
-    towpath_wire::features::READINESS,
-    towpath_wire::features::READ_OFFSETS,
-    towpath_wire::features::TENANTS,
-    towpath_wire::features::VERIFY,
-];
 
 pub(super) fn register(
     identity: &Identity,
@@ -46,7 +31,7 @@ pub(super) fn register(
     held: &HashMap<UnitId, Epoch>,
     failed_after_ms: Option<u64>,
 ) -> v1::Register {
-    v1::Register {
+    let mut register = v1::Register {
         worker_id: identity.worker_id.clone(),
         version: identity.version.clone(),
         labels: identity.labels.clone(),
@@ -62,12 +47,13 @@ pub(super) fn register(
             .collect(),
         group_id: identity.group_id.clone(),
         process_id: identity.process_id.clone(),
-        confirms: true,
-        takes_changes: true,
         ports: identity.ports.clone(),
         failed_after_ms,
-        features: FEATURES.iter().map(|&feature| feature.to_owned()).collect(),
-    }
+        protocol: Protocol::CURRENT.get(),
+        ..v1::Register::default()
+    };
+    previous_release::flag_registration(&mut register);
+    register
 }
 
 /// Splits the reports into messages of limited size, because traces can be long.

@@ -6,10 +6,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use towpath_transport::Dialer;
-use towpath_wire::v1;
+use towpath_types::Protocol;
 use towpath_wire::v1::control_message::Message as FromControlPlane;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 use towpath_wire::v1::worker_sessions_client::WorkerSessionsClient;
+use towpath_wire::{previous_release, v1};
 
 use super::{REGISTRATION_TIMEOUT, SessionError};
 
@@ -39,7 +40,7 @@ pub(super) fn for_users(dialer: &Dialer, endpoint: &str) -> Option<Channel> {
 /// A stream that a leader has accepted.
 pub(super) struct Leader {
     pub(super) endpoint: String,
-    /// The leader's Raft term. Older versions do not send it.
+    /// The leader's Raft term.
     pub(super) term: Option<u64>,
     /// The connection to the leader, for requests outside the stream.
     pub(super) channel: Channel,
@@ -83,22 +84,25 @@ impl Leader {
         let registration = async {
             // Ignore a send error. If the leader has already closed the stream, the next receive returns its reason.
             let _closed = send(&self.outgoing, FromWorker::Register(register)).await;
-            let mut answer = self.receive().await?;
-
-            // Older control plane versions do not ask for this confirmation.
-            if matches!(answer.message, Some(FromControlPlane::Confirm(_))) {
-                send(&self.outgoing, FromWorker::Confirmed(v1::Confirmed {})).await?;
-                answer = self.receive().await?;
-            }
-
-            match answer.message {
-                Some(FromControlPlane::Registered(registered)) => Ok(registered),
-                Some(_) | None => Err(SessionError::Closed),
+            loop {
+                match self.receive().await?.message {
+                    Some(FromControlPlane::Confirm(_)) => {
+                        send(&self.outgoing, FromWorker::Confirmed(v1::Confirmed {})).await?;
+                    }
+                    Some(FromControlPlane::Registered(registered)) => return Ok(registered),
+                    Some(_) | None => return Err(SessionError::Closed),
+                }
             }
         };
-        tokio::time::timeout(REGISTRATION_TIMEOUT, registration)
+        let registered = tokio::time::timeout(REGISTRATION_TIMEOUT, registration)
             .await
-            .map_err(|_| SessionError::NotRegistered)?
+            .map_err(|_| SessionError::NotRegistered)??;
+
+        if previous_release::leader_protocol(&registered) < Protocol::PREVIOUS {
+            let endpoint = self.endpoint.clone();
+            return Err(SessionError::TooOld { endpoint });
+        }
+        Ok(registered)
     }
 
     /// Waits for the leader's next message. Cancel safe.

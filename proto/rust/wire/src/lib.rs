@@ -6,15 +6,16 @@ pub mod v1 {
     tonic::include_proto!("towpath.v1");
 }
 
+pub mod assignment;
 pub mod convert;
 mod copy_checks;
 pub mod diagnostics;
-pub mod features;
 #[cfg(test)]
 mod golden;
 #[cfg(test)]
 mod imports;
 pub mod parts;
+pub mod previous_release;
 
 /// The encoded descriptors, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/towpath.bin"));

@@ -17,6 +17,8 @@ impl Protocol {
     pub const CURRENT: Self = Self(2);
     /// The protocol of the previous release.
     pub const PREVIOUS: Self = Self(Self::CURRENT.0 - 1);
+    /// The protocol of the next release.
+    pub const NEXT: Self = Self(Self::CURRENT.0 + 1);
 
     pub const fn new(number: u32) -> Self {
         Self(number)

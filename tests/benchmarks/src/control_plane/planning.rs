@@ -162,8 +162,6 @@ impl Cluster {
                 version: "1.0".to_owned(),
                 implementation: None,
                 has_ordered_copies: false,
-                has_shaping: false,
-                copy_keys: Vec::new(),
             }],
             held: Vec::new(),
         }))

@@ -10,6 +10,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
+use towpath_types::Protocol;
+use towpath_wire::assignment::Assignment;
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as Inbound;
 use towpath_wire::v1::worker_message::Message as Outbound;
@@ -57,6 +59,12 @@ impl Worker {
         };
 
         let mut inbound = response.into_inner();
+        let Ok(Some(_confirm)) = inbound.message().await else {
+            return Ok(None);
+        };
+        sender
+            .send(message(Outbound::Confirmed(v1::Confirmed {})))
+            .await?;
         let Ok(Some(first)) = inbound.message().await else {
             return Ok(None);
         };
@@ -137,16 +145,16 @@ impl Running {
     }
 
     /// Stores the new assignment and returns the units that are new, restarted or have a different target state.
-    fn update(&self, wanted: Vec<v1::DesiredUnit>) -> Vec<v1::DesiredUnit> {
+    fn update(&self, assignment: &Assignment) -> Vec<v1::DesiredUnit> {
         let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = std::mem::take(&mut *running);
         let mut changed = Vec::new();
-        for desired in wanted {
+        for desired in assignment.units() {
             let unit = desired.unit.clone().unwrap_or_default();
             let key = (unit.connector, unit.task);
             let now = (desired.epoch, desired.target_state);
             if before.get(&key) != Some(&now) {
-                changed.push(desired);
+                changed.push(desired.clone());
             }
             running.insert(key, now);
         }
@@ -175,6 +183,7 @@ fn registration(number: usize) -> v1::Register {
         worker_id: format!("worker-{number}:8083"),
         version: VERSION.to_owned(),
         plugins: vec![plugin],
+        protocol: Protocol::CURRENT.get(),
         ..v1::Register::default()
     }
 }
@@ -202,9 +211,15 @@ async fn follow(
     running: Arc<Running>,
     answers: mpsc::Sender<v1::OffsetCommitted>,
 ) {
+    let mut assignment = Assignment::default();
     while let Ok(Some(incoming)) = inbound.message().await {
         let outgoing = match incoming.message {
-            Some(Inbound::Assignment(assignment)) => apply_assignment(assignment, &running),
+            Some(Inbound::AssignmentChange(change)) => {
+                if !assignment.apply(change) {
+                    continue;
+                }
+                apply_assignment(&assignment, &running)
+            }
             Some(Inbound::Request(request)) => vec![answer(&request)],
             Some(Inbound::OffsetCommitted(answer)) => {
                 if answers.send(answer).await.is_err() {
@@ -220,8 +235,7 @@ async fn follow(
                 | Inbound::RateShares(_)
                 | Inbound::GapReportHandled(_)
                 | Inbound::Verdicts(_)
-                | Inbound::CopyReport(_)
-                | Inbound::AssignmentChange(_),
+                | Inbound::CopyReport(_),
             )
             | None => continue,
         };
@@ -235,9 +249,9 @@ async fn follow(
 }
 
 /// Builds the replies to an assignment: new units start immediately, and released units end immediately.
-fn apply_assignment(assignment: v1::Assignment, running: &Running) -> Vec<Outbound> {
-    let changed = running.update(assignment.units);
-    let ended = assignment.releases.into_iter().map(|release| v1::UnitReport {
+fn apply_assignment(assignment: &Assignment, running: &Running) -> Vec<Outbound> {
+    let changed = running.update(assignment);
+    let ended = assignment.releases.iter().cloned().map(|release| v1::UnitReport {
         unit: release.unit,
         epoch: release.epoch,
         ended: true,
@@ -251,7 +265,12 @@ fn apply_assignment(assignment: v1::Assignment, running: &Running) -> Vec<Outbou
     let instances = changed.iter().filter(|desired| {
         desired.task_config.is_none() && desired.target_state() == v1::TargetState::Running
     });
-    outgoing.extend(instances.map(|desired| Outbound::TaskConfigs(task_configs(desired))));
+    outgoing.extend(instances.map(|desired| {
+        Outbound::TaskConfigsPart(v1::TaskConfigsPart {
+            configs: Some(task_configs(desired)),
+            more: false,
+        })
+    }));
     outgoing
 }
 

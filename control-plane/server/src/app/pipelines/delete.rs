@@ -18,10 +18,10 @@ use towpath_pipelines::members::Members;
 use towpath_raft::Reads as _;
 use towpath_state::{ClusterState, Connector};
 use towpath_types::{ConnectorConfig, Epoch, Selector, TargetState};
+use towpath_wire::v1;
 use towpath_wire::v1::clean_up::Step;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use self::ownership::{Ownership, Usage};
 use self::resource::{Kind, Resource, State, describe_failure};
@@ -272,7 +272,7 @@ impl Deletion<'_> {
     }
 
     /// Reports an installed event trigger as kept. It asks a worker to drop the trigger; the worker refuses, with a
-    /// message that says how to drop it. Older workers do not know about the trigger.
+    /// message that says how to drop it.
     async fn report_trigger(&mut self) {
         const NAME: &str = "keep_replica_identity";
         let step = Step::DropResource(v1::DropResource {
@@ -421,16 +421,10 @@ impl Deletion<'_> {
             });
         }
 
-        let message = if workers.is_empty() {
-            "no connected worker matches the source's `worker.selector`"
-        } else {
-            "the source's workers are too old to remove slots and topics"
-        };
-        workers.retain(|worker| worker.offer.supports(features::CLEAN_UP));
         if workers.is_empty() {
             return Err(ApiError::Refused {
                 status: StatusCode::SERVICE_UNAVAILABLE,
-                message: message.to_owned(),
+                message: "no connected worker matches the source's `worker.selector`".to_owned(),
             });
         }
         Ok(workers)

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use towpath_pipelines::members::Members;
 use towpath_rest::backfill::BackfillRequest;
-use towpath_wire::{features, v1};
+use towpath_wire::v1;
 
 use crate::app::App;
 use crate::app::backfill::Signal;
@@ -45,24 +45,14 @@ impl App {
 
     async fn require_reloads(&self, members: &Members) -> Result<(), ApiError> {
         let (_, source) = self.stored_connector(&members.source).await?;
-        // Check every worker with the source's class, because the task can restart on any of them, and an older worker
-        // would skip the request.
-        let workers = self.workers_with(source.class()).await?;
-        let old = workers
-            .iter()
-            .find(|worker| !worker.offer.supports(features::PIPELINE_STATUS));
         let auto_backfill = source.config.get("auto.backfill").unwrap_or_default();
-        let reason = if !auto_backfill.trim().eq_ignore_ascii_case("true") {
-            "its source lacks `auto.backfill=true`; set that".to_owned()
-        } else if let Some(old) = old {
-            format!("worker \"{}\" is too old; upgrade it", old.reporter.worker)
-        } else {
+        if auto_backfill.trim().eq_ignore_ascii_case("true") {
             return Ok(());
-        };
+        }
         Err(ApiError::Refused {
             status: StatusCode::BAD_REQUEST,
             message: format!(
-                "pipeline {} cannot resync: {reason}, or use `kcctl backfill`",
+                "pipeline {} cannot resync: its source lacks `auto.backfill=true`; set that, or use `kcctl backfill`",
                 members.name
             ),
         })

@@ -32,10 +32,9 @@ fn session(worker: &str, session: &str) -> Arc<LiveSession> {
     let offer = Offer {
         load_failures: towpath_types::missing_class::LoadFailures::new(),
         plugins: Vec::new(),
-        takes_changes: true,
         ports: Vec::new(),
         group_id: String::new(),
-        features: Vec::new(),
+        protocol: towpath_types::Protocol::CURRENT,
         failed_after: None,
     };
     Arc::new(LiveSession::new(reporter(worker, session), None, offer, outbound))

@@ -10,9 +10,9 @@ use futures::{StreamExt as _, stream};
 use ring::digest::{SHA256, digest};
 use towpath_raft::{ClusterStore, Reads as _};
 use towpath_state::ClusterState;
+use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::{features, v1};
 
 use super::writers::{Container, Namesake, shared_target_error};
 use crate::sessions::Directory;
@@ -70,8 +70,7 @@ async fn identify(
         let connector = state.connector(sink)?;
         workers.retain(|session| {
             let worker = state.workers().get(&session.reporter.worker);
-            session.offer.supports(features::VERIFY)
-                && worker.is_some_and(|worker| ClusterState::can_run(connector, worker))
+            worker.is_some_and(|worker| ClusterState::can_run(connector, worker))
         });
         Some(Arc::clone(&connector.config))
     });

@@ -2,8 +2,8 @@
 
 use towpath_testkit::wait_until;
 use towpath_types::UnitId;
+use towpath_wire::v1;
 use towpath_wire::v1::worker_message::Message as FromWorker;
-use towpath_wire::{features, v1};
 
 use super::*;
 use crate::copies::sink;
@@ -44,9 +44,7 @@ async fn create_connectors(admin: &Client) {
 #[tokio::test(flavor = "multi_thread")]
 async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_entry() {
     let cluster = Guarded::start().await;
-    let mut options = options("w1");
-    options.features.push(features::ORDERED_COPIES.to_owned());
-    let _worker = ScriptedWorker::over(cluster.user("worker:w*").grpc, options).await;
+    let _worker = ScriptedWorker::over(cluster.user("worker:w*").grpc, options("w1")).await;
     let [admin, viewer, orders] = ["admin", "viewer", "orders"].map(|name| cluster.user(name));
     create_connectors(&admin).await;
 
@@ -100,7 +98,6 @@ async fn key_of_a_rejected_row_is_shown_only_to_those_who_may_read_records() {
     const REASON: &str = r#"a value does not fit, in the row with email = "ann@example.com""#;
     let cluster = Guarded::start().await;
     let mut options = options("w1");
-    options.features.push(features::ORDERED_COPIES.to_owned());
     for plugin in &mut options.plugins {
         plugin.keys_json = json!([{"name": "copy.ordered"}]).to_string();
     }

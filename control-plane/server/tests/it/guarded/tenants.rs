@@ -1,4 +1,4 @@
-//! Tests of what the control plane does for tenants: quotas, lists, older workers and the audit of reads.
+//! Tests of what the control plane does for tenants: quotas, lists, and the audit of reads.
 
 use futures::future::join_all;
 use towpath_wire::v1;
@@ -17,14 +17,6 @@ async fn define(cluster: &Guarded, orders: Value) {
     wait_until("the tenants", DEADLINE, is_loaded).await.unwrap();
 }
 
-async fn enforcing_worker(cluster: &Guarded) -> ScriptedWorker {
-    let options = WorkerOptions {
-        features: vec![towpath_wire::features::TENANTS.to_owned()],
-        ..WorkerOptions::named("w2")
-    };
-    ScriptedWorker::over(cluster.user("worker:w*").grpc, options).await
-}
-
 async fn put(client: &Client, name: &str, tasks: &str) -> Answer {
     let mut config = source_config();
     config["tasks.max"] = json!(tasks);
@@ -35,7 +27,7 @@ async fn put(client: &Client, name: &str, tasks: &str) -> Answer {
 #[tokio::test(flavor = "multi_thread")]
 async fn quotas_are_enforced_for_concurrent_requests_patches_and_rollbacks() {
     let cluster = Guarded::start().await;
-    let (_worker, orders) = (enforcing_worker(&cluster).await, cluster.user("orders"));
+    let (_worker, orders) = (cluster.worker().await, cluster.user("orders"));
     define(
         &cluster,
         json!({"connectors": ["orders-*"], "quotas": {"connectors": 3, "tasks": 5}}),
@@ -98,37 +90,16 @@ async fn quotas_are_enforced_for_concurrent_requests_patches_and_rollbacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn worker_too_old_to_enforce_tenants_does_not_serve_tenant_connectors() {
+async fn connector_from_before_its_tenant_can_be_edited_above_the_quota() {
     let cluster = Guarded::start().await;
-    let (older, admin) = (cluster.worker().await, cluster.user("admin"));
+    let (_worker, admin) = (cluster.worker().await, cluster.user("admin"));
     put(&admin, "orders-1", "2").await;
-    put(&admin, "other", "1").await;
-    older.wait_until_running(|units| units.len() == 4).await;
 
     define(
         &cluster,
         json!({"connectors": ["orders-*"], "quotas": {"tasks": 1}, "allow": {}}),
     )
     .await;
-    let is_tenants = |unit: &&towpath_types::UnitId| unit.connector_name().as_str() == "orders-1";
-    older
-        .wait_until_running(|units| units.len() == 2 && units.keys().filter(is_tenants).count() == 0)
-        .await;
-    for answer in [
-        put(&admin, "orders-1", "2").await,
-        admin.get("/connectors/orders-1/records").await,
-    ] {
-        assert!(
-            answer.text.contains("too old to enforce tenants"),
-            "{}",
-            answer.text
-        );
-    }
-
-    let newer = enforcing_worker(&cluster).await;
-    newer
-        .wait_until_running(|units| units.keys().filter(is_tenants).count() == 2)
-        .await;
     let unchanged = put(&admin, "orders-1", "2").await;
     assert_eq!(unchanged.status, 200, "a tenant above its quota can still edit");
 }
@@ -175,7 +146,7 @@ async fn record_taps_and_dlq_reads_are_audited() {
 #[tokio::test(flavor = "multi_thread")]
 async fn running_connectors_share_a_rate_quota() {
     let cluster = Guarded::start().await;
-    let (_worker, orders) = (enforcing_worker(&cluster).await, cluster.user("orders"));
+    let (_worker, orders) = (cluster.worker().await, cluster.user("orders"));
     put(&orders, "orders-1", "1").await;
     put(&orders, "orders-2", "1").await;
     let limit = || async { orders.get("/connectors/orders-1/load").await.body["record_rate_limit"].as_u64() };
@@ -196,7 +167,7 @@ async fn running_connectors_share_a_rate_quota() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connector_whose_tasks_have_failed_has_no_share_of_a_rate_quota() {
     let cluster = Guarded::start().await;
-    let (_worker, orders) = (enforcing_worker(&cluster).await, cluster.user("orders"));
+    let (_worker, orders) = (cluster.worker().await, cluster.user("orders"));
     define(
         &cluster,
         json!({"connectors": ["orders-*"], "quotas": {"record_rate": 900}}),
@@ -220,9 +191,9 @@ async fn connector_whose_tasks_have_failed_has_no_share_of_a_rate_quota() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transform_preview_requires_a_worker_with_preview_and_tenant_support() {
+async fn transform_preview_refuses_invalid_and_oversized_records() {
     let cluster = Guarded::start().await;
-    let (_older, orders) = (cluster.worker().await, cluster.user("orders"));
+    let (_worker, orders) = (cluster.worker().await, cluster.user("orders"));
     let preview = async |records: Value| {
         let body = json!({"config": source_config(), "records": records});
         orders
@@ -231,8 +202,7 @@ async fn transform_preview_requires_a_worker_with_preview_and_tenant_support() {
             .unwrap()
     };
     for (records, status, expected) in [
-        (json!([]), 503_u16, "too old to preview transforms"),
-        (json!(["private"]), 400, "a list of objects"),
+        (json!(["private"]), 400_u16, "a list of objects"),
         (json!([{"value": "x".repeat(256 * 1024)}]), 413, "262144 bytes"),
     ] {
         let answer = preview(records).await;
@@ -242,19 +212,6 @@ async fn transform_preview_requires_a_worker_with_preview_and_tenant_support() {
             answer.text
         );
     }
-
-    let options = WorkerOptions {
-        features: vec![towpath_wire::features::PREVIEW.to_owned()],
-        ..WorkerOptions::named("w2")
-    };
-    let _without_tenants = ScriptedWorker::over(cluster.user("worker:w*").grpc, options).await;
-    define(&cluster, json!({"connectors": ["orders-*"], "allow": {}})).await;
-    let answer = preview(json!([])).await;
-    assert!(
-        answer.text.contains("belongs to tenant \\\"orders\\\""),
-        "{}",
-        answer.text
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

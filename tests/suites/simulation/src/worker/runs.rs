@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rand::RngExt;
 use towpath_types::{ConnectorName, Epoch, UnitId};
+use towpath_wire::assignment::Assignment;
 use towpath_wire::convert::required_unit;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
@@ -50,9 +51,9 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn from_assignment(assignment: v1::Assignment) -> Self {
-        let units = assignment.units.into_iter();
-        let releases = assignment.releases.into_iter();
+    pub(super) fn from_assignment(assignment: &Assignment) -> Self {
+        let units = assignment.units().cloned();
+        let releases = assignment.releases.iter().cloned();
         let id = |unit| required_unit(unit).expect("the control plane names units");
         Self {
             units: units.map(|unit| (id(unit.unit.clone()), unit)).collect(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rand::RngExt;
 use towpath_types::{Epoch, UnitId};
+use towpath_wire::assignment::Assignment;
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as Inbound;
 use towpath_wire::v1::worker_message::Message as Outbound;
@@ -52,6 +53,7 @@ pub(super) struct Stream {
     next_heartbeat: Millis,
     sent_heartbeats: BTreeMap<u64, Millis>,
     next_id: u64,
+    assignment: Assignment,
     commit: Option<(u64, Vec<Offered>)>,
     reads: BTreeMap<u64, (UnitId, Epoch)>,
 }
@@ -165,7 +167,7 @@ impl Process {
         });
         let register = v1::Register {
             running: running.collect(),
-            confirms: true,
+            protocol: towpath_types::Protocol::CURRENT.get(),
             ..identity.clone()
         };
         let message = v1::WorkerMessage {
@@ -241,10 +243,14 @@ impl Process {
                     self.set_lease(until);
                 }
             }
-            Some(Inbound::Assignment(assignment)) => {
-                self.wanted = Wanted::from_assignment(assignment);
-                self.must_confirm_releases = true;
-                self.mark_assignment_received();
+            Some(Inbound::AssignmentChange(change)) => {
+                if let Session::Open(stream) = &mut self.session
+                    && stream.assignment.apply(change)
+                {
+                    self.wanted = Wanted::from_assignment(&stream.assignment);
+                    self.must_confirm_releases = true;
+                    self.mark_assignment_received();
+                }
             }
             Some(Inbound::OffsetCommitted(answer)) => self.committed(&answer),
             Some(Inbound::OffsetsFound(answer)) => self.found(answer),
@@ -260,8 +266,7 @@ impl Process {
                 }
             }
             Some(
-                Inbound::AssignmentChange(_)
-                | Inbound::RateShares(_)
+                Inbound::RateShares(_)
                 | Inbound::GapReportHandled(_)
                 | Inbound::Verdicts(_)
                 | Inbound::CopyReport(_),
@@ -283,6 +288,7 @@ impl Process {
             next_heartbeat: now,
             sent_heartbeats: BTreeMap::new(),
             next_id: 0,
+            assignment: Assignment::default(),
             commit: None,
             reads: BTreeMap::new(),
         });
@@ -335,7 +341,11 @@ impl Process {
             stream.say(&mut self.acts, Outbound::UnitReports(v1::UnitReports { reports }));
         }
         for configs in self.outbox.take_configs() {
-            stream.say(&mut self.acts, Outbound::TaskConfigs(configs));
+            let part = v1::TaskConfigsPart {
+                configs: Some(configs),
+                more: false,
+            };
+            stream.say(&mut self.acts, Outbound::TaskConfigsPart(part));
         }
 
         for unit in std::mem::take(&mut self.outbox.reads) {
