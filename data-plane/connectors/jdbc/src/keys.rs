@@ -1,118 +1,58 @@
-//! The connectors' configuration keys: names, types, defaults, single-key validators and UI groups. Checks that involve
-//! several keys are in `settings/checks.rs`.
+//! The configuration keys that the source and the sink both have, and what both use to define and read keys.
 
-pub(crate) mod choices;
-mod connector;
-mod database;
-pub(crate) mod debezium;
-mod mode;
-pub(crate) mod sink;
-mod unsupported;
-mod validators;
+use towpath_connect::ParsedConfig;
+use towpath_connect::config_def::{ConfigKey, ConfigValue, KeyResult, invalid};
+use towpath_java_time::moment::Calendar;
+use towpath_java_time::zone::Zone;
+use towpath_sql_client::keys::{CONNECTION_PREFIX, URL};
 
-use towpath_connect::config_def::ConfigKey;
-use towpath_connect::{ConfigDef, ConfigMap};
-use towpath_connector_kit::key::DefineAll;
-pub(crate) use towpath_sql_client::keys::{
-    ATTEMPTS, BACKOFF, CONNECTION_PREFIX, ISOLATION, PASSWORD, Titled, URL, USER,
-};
-
-use crate::Flavour;
-
-pub(crate) const WHITELIST: &str = "table.whitelist";
-pub(crate) const BLACKLIST: &str = "table.blacklist";
-pub(crate) const INCLUDE: &str = "table.include.list";
-pub(crate) const EXCLUDE: &str = "table.exclude.list";
-pub(crate) const CATALOG_PATTERN: &str = "catalog.pattern";
-pub(crate) const SCHEMA_PATTERN: &str = "schema.pattern";
-pub(crate) const NUMERIC_PRECISION_MAPPING: &str = "numeric.precision.mapping";
-pub(crate) const NUMERIC_MAPPING: &str = "numeric.mapping";
-/// A Towpath extension that applies `numeric.mapping` to `DECIMAL` columns, which the Java connector never does.
-pub(crate) const NUMERIC_MAPPING_DECIMAL: &str = "numeric.mapping.includes.decimal";
 pub(crate) const CALENDAR: &str = "date.calendar.system";
-pub(crate) const MODE: &str = "mode";
-pub(crate) const INCREMENTING: &str = "incrementing.column.name";
-pub(crate) const TIMESTAMP: &str = "timestamp.column.name";
-pub(crate) const TIMESTAMP_MAPPING: &str = "timestamp.columns.mapping";
-pub(crate) const INCREMENTING_MAPPING: &str = "incrementing.column.mapping";
-pub(crate) const TIMESTAMP_INITIAL: &str = "timestamp.initial";
-pub(crate) const AIVEN_TIMESTAMP_INITIAL: &str = "timestamp.initial.ms";
-pub(crate) const AIVEN_INCREMENTING_INITIAL: &str = "incrementing.initial";
-/// A Towpath extension: how long to wait for open transactions. The Java connectors miss rows that commit late.
-pub(crate) const OPEN_TRANSACTIONS_WAIT: &str = "open.transactions.wait.ms";
-pub(crate) const LOOK_BACK: &str = "look.back.ms";
-pub(crate) const VALIDATE_NON_NULL: &str = "validate.non.null";
-pub(crate) const QUERY: &str = "query";
-pub(crate) const QUERY_MASKED: &str = "query.masked";
 pub(crate) const QUOTE: &str = "quote.sql.identifiers";
 pub(crate) const AIVEN_QUOTE: &str = "sql.quote.identifiers";
-pub(crate) const AIVEN_QUALIFY: &str = "table.names.qualify";
-pub(crate) const QUERY_SUFFIX: &str = "query.suffix";
-pub(crate) const RETRY_ATTEMPTS: &str = "query.retry.attempts";
 pub(crate) const TABLE_TYPES: &str = "table.types";
-pub(crate) const POLL_INTERVAL: &str = "poll.interval.ms";
-pub(crate) const BATCH_MAX_ROWS: &str = "batch.max.rows";
-pub(crate) const MAX_BUFFER: &str = "max.buffer.size";
-pub(crate) const LINGER: &str = "poll.linger.ms";
-pub(crate) const TABLE_POLL_INTERVAL: &str = "table.poll.interval.ms";
-pub(crate) const STARTUP_LIMIT: &str = "table.monitoring.startup.polling.limit.ms";
-pub(crate) const TOPIC_PREFIX: &str = "topic.prefix";
-pub(crate) const DELAY: &str = "timestamp.delay.interval.ms";
 pub(crate) const TIMEZONE: &str = "db.timezone";
-pub(crate) const GRANULARITY: &str = "timestamp.granularity";
-pub(crate) const SHUTDOWN_TIMEOUT: &str = "engine.shutdown.timeout";
-/// Set by the connector for each task: the quoted names of the task's tables.
-pub(crate) const TABLES: &str = "tables";
-/// Whether `tables` is known yet.
-pub(crate) const TABLES_FETCHED: &str = "tables.fetched";
-/// The entries of the include list that match no table, as text for the user. Absent if there are none.
-pub(crate) const TABLES_MISSING: &str = "tables.missing";
-/// The name of the configuration key that lists the entries in [`TABLES_MISSING`].
-pub(crate) const TABLES_MISSING_KEY: &str = "tables.missing.key";
+pub(crate) const COMPLEX_TYPES: &str = "sql.complex.types.enable";
 
-/// Table discovery keys. Tasks do not need them, since they receive the discovered tables.
-const DISCOVERY_KEYS: [&str; 9] = [
-    WHITELIST,
-    BLACKLIST,
-    INCLUDE,
-    EXCLUDE,
-    CATALOG_PATTERN,
-    SCHEMA_PATTERN,
-    TABLE_TYPES,
-    TABLE_POLL_INTERVAL,
-    STARTUP_LIMIT,
-];
-
-/// Returns only the settings that tasks use. Each of possibly thousands of tasks gets a copy, so it is kept small.
-pub(crate) fn task_config(flavour: Flavour, config: &ConfigMap) -> ConfigMap {
-    let definition = definition(flavour);
-    let is_read = |key: &str| {
-        let is_own = definition.key(key).is_some() && !DISCOVERY_KEYS.contains(&key);
-        is_own || key.starts_with(CONNECTION_PREFIX) || ["name", "connector.class"].contains(&key)
-    };
-    let mut read = ConfigMap::new();
-    for (key, value) in config.iter().filter(|(key, _)| is_read(key)) {
-        match value {
-            Some(value) => read.insert(key, value),
-            None => read.insert_null(key),
-        }
-    }
-    read
+/// Which vendor's keys and defaults apply. Both share one implementation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flavour {
+    Confluent,
+    Aiven,
 }
 
-/// Returns the configuration definition of Confluent's or Aiven's source connector.
-pub(crate) fn definition(flavour: Flavour) -> ConfigDef {
-    let groups = [
-        database::keys(flavour),
-        mode::keys(flavour),
-        connector::keys(flavour),
+/// An enum that is parsed from a configuration value.
+pub(crate) trait Choice: Copy + 'static {
+    /// The accepted values and their variants; the first is the default.
+    const CHOICES: &'static [(&'static str, Self)];
+
+    /// Parses a value, ignoring case.
+    fn from_word(word: &str) -> Option<Self> {
+        let found = Self::CHOICES.iter().find(|(w, _)| w.eq_ignore_ascii_case(word));
+        found.map(|(_, choice)| *choice)
+    }
+
+    /// Reads a key, or returns the default if it is not set.
+    fn read(parsed: &ParsedConfig, key: &str) -> Self {
+        Self::from_word(parsed.string(key)).unwrap_or(Self::CHOICES[0].1)
+    }
+}
+
+pub(crate) const CALENDARS: &[&str] = &["LEGACY", "PROLEPTIC_GREGORIAN"];
+
+impl Choice for Calendar {
+    const CHOICES: &'static [(&'static str, Self)] = &[
+        ("LEGACY", Self::Legacy),
+        ("PROLEPTIC_GREGORIAN", Self::ProlepticGregorian),
     ];
-    let empty = ConfigDef::new().pass_through(CONNECTION_PREFIX);
-    unsupported::declare_for_source(empty.define_all(groups.concat()), flavour)
+}
+
+/// Builds the list of recommended values for a key.
+pub(crate) fn words(words: &[&str]) -> Vec<String> {
+    words.iter().map(|&word| word.to_owned()).collect()
 }
 
 /// Assigns the keys to a UI group, in the given order.
-fn in_group(name: &str, mut keys: Vec<ConfigKey>) -> Vec<ConfigKey> {
+pub(crate) fn in_group(name: &str, mut keys: Vec<ConfigKey>) -> Vec<ConfigKey> {
     for (order, key) in (1..).zip(&mut keys) {
         key.group = Some(name.to_owned());
         key.order_in_group = order;
@@ -120,5 +60,22 @@ fn in_group(name: &str, mut keys: Vec<ConfigKey>) -> Vec<ConfigKey> {
     keys
 }
 
-#[cfg(test)]
-mod tests;
+pub(crate) fn timezone(key: &str, value: &ConfigValue) -> Result<(), String> {
+    match value {
+        ConfigValue::String(id) if Zone::parse(id).is_none() => Err(invalid(
+            key,
+            value,
+            "Invalid time zone identifier; use a region such as Europe/Berlin or an offset such as +02:00",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Whether all connection keys are valid.
+pub(crate) fn can_connect(results: &[KeyResult]) -> bool {
+    let is_wrong = |result: &KeyResult| {
+        let concerns_connection = result.name == URL || result.name.starts_with(CONNECTION_PREFIX);
+        concerns_connection && !result.errors.is_empty()
+    };
+    !results.iter().any(is_wrong)
+}

@@ -1,6 +1,6 @@
 //! The JDBC sink, which writes each batch of records in one transaction. `task` receives the batches; `plan` and
 //! `layout` map a schema to columns; `tables` and `ddl` create missing tables and columns; `binding` and `conversion`
-//! fit the fields to a table's columns; `batch` groups rows; and `writer` writes them through each database's `Store`.
+//! fit the fields to a table's columns; `batch` groups rows; and `writer` writes them through a `Store` from `engines`.
 //! `capacity` checks that values fit their columns, and `row_faults` lists the errors that make a bad record. For change
 //! events, `evolution` alters columns and keys, and `source_types` keeps the column types of the source.
 //! `offsets` keeps positions in the database, and `locks` and `parking` keep a locked table from stopping the others.
@@ -8,8 +8,8 @@
 
 mod batch;
 mod binding;
-pub(crate) mod capacity;
-pub(crate) mod cell;
+mod capacity;
+mod cell;
 mod change;
 mod connector;
 mod conversion;
@@ -21,8 +21,9 @@ mod identity;
 mod isolation;
 mod json;
 mod key_mark;
+mod keys;
 mod layout;
-pub(crate) mod locks;
+mod locks;
 mod naming;
 mod new_columns;
 mod offsets;
@@ -30,27 +31,27 @@ mod parking;
 mod parsing;
 mod plan;
 mod prefetch;
-pub(crate) mod reading;
+mod reading;
 mod retries;
 mod rounding;
-pub(crate) mod row_faults;
-pub(crate) mod settings;
-pub(crate) mod source_types;
+mod row_faults;
+mod settings;
+mod source_types;
 mod sqlite_dates;
-pub(crate) mod sqlite_pragmas;
-pub(crate) mod store;
+mod sqlite_pragmas;
+mod store;
 mod tables;
 mod task;
-pub(crate) mod text;
+mod text;
 mod validation;
-pub(crate) mod verify;
-pub(crate) mod writer;
+mod verify;
+mod writer;
 
 use towpath_connect::{Plugin, PluginFactory};
 
-use crate::Flavour;
-use crate::keys::sink::sink_definition;
+use crate::keys::Flavour;
 use connector::JdbcSinkConnector;
+use keys::sink_definition;
 use settings::SinkClass;
 
 pub(crate) fn plugins() -> Vec<Plugin> {
@@ -87,7 +88,7 @@ pub(crate) fn plugins() -> Vec<Plugin> {
             aliases: &[],
             version: env!("CARGO_PKG_VERSION"),
             config_def: || {
-                crate::keys::debezium::definition()
+                keys::debezium::definition()
                     .probe_claims_with(|config| Box::pin(identity::probe(SinkClass::Debezium, config)))
             },
             factory: PluginFactory::Sink(|| Box::new(JdbcSinkConnector::new(SinkClass::Debezium))),

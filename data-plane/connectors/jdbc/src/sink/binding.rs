@@ -5,15 +5,14 @@ use towpath_sql_client::error::DbError;
 
 use super::capacity::Check;
 use super::cell::Kind;
-use super::conversion;
 use super::layout::{Field, Layout};
 use super::reading::{FieldType, Reading};
-use super::rounding;
 use super::settings::SinkSettings;
 use super::source_types::limits::Limit;
 use super::source_types::{self, values};
 use super::store::{Coupling, Fallback, TableColumn, TableFacts, Target, TargetColumn};
 use super::tables::Wanted;
+use super::{conversion, rounding};
 
 pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, facts: &TableFacts) -> Target {
     let Wanted { table, layout, .. } = wanted;

@@ -13,9 +13,9 @@ use towpath_sql_target::OrderedSettings;
 
 use super::settings::{SinkClass, SinkSettings};
 use super::task::JdbcSinkTask;
-use super::{offsets, validation, verify};
-use crate::Flavour;
-use crate::source::connector::warn_of_unknown;
+use super::{engines, offsets, validation};
+use crate::engines::properties::warn_of_unknown;
+use crate::keys::Flavour;
 
 #[derive(Debug)]
 pub(crate) struct JdbcSinkConnector {
@@ -97,7 +97,7 @@ impl SinkConnector for JdbcSinkConnector {
 
     async fn target_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn TargetReader>>> {
         let settings = SinkSettings::parse(self.class, config)?;
-        verify::open(settings).await.map(Some)
+        engines::open_reader(settings).await.map(Some)
     }
 
     fn copy(&self) -> &dyn CopyExtension {

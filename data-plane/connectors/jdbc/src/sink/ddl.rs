@@ -7,12 +7,11 @@ use towpath_sql_client::table::TableId;
 
 use super::capacity::MYSQL_SCALE;
 use super::cell::{Cell, Kind};
-use super::conversion;
 use super::layout::{Field, Layout};
 use super::reading::Clocks;
 use super::settings::SinkSettings;
 use super::sqlite_dates::DateClass;
-use super::text;
+use super::{conversion, text};
 
 /// MySQL's limit on the total length of a key's columns, in characters.
 pub(crate) const MAX_KEY_CHARS: usize = 768;

@@ -6,38 +6,35 @@ pub(crate) mod search_path;
 pub(crate) mod skipped_deletes;
 mod types;
 
-use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, NullDefaults, ParsedConfig, Result};
+use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, NullDefaults, ParsedConfig, Result, quoted};
 use towpath_connector_kit::change_events::{self, Operation};
 use towpath_sql_client::connection::{Connection, connection};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::keys::{PASSWORD, URL, USER};
 use towpath_sql_client::url::JdbcUrl;
 use towpath_sql_client::validation::KeyError;
 
 use super::change;
+use super::keys::{self, debezium as own};
 use super::layout::{Field, Layout};
 use super::settings::{self, InsertMode, KeyMode, SinkClass, SinkSettings};
 use super::store::Store;
-use crate::Flavour;
-use crate::keys::{self, debezium as own, sink};
+use crate::keys::{CALENDAR, Flavour, QUOTE, TABLE_TYPES};
 use columns::Columns;
 
 /// Confluent's keys and Debezium's names for them. The values mean the same.
 const RENAMED: [(&str, &str); 6] = [
-    (keys::USER, own::USERNAME),
-    (sink::PK_MODE, own::KEY_MODE),
-    (sink::PK_FIELDS, own::KEY_FIELDS),
-    (sink::TABLE_FORMAT, own::COLLECTION_FORMAT),
-    (sink::TRUNCATE_EVENTS, own::TRUNCATE_ENABLED),
-    (sink::MAX_RETRIES, own::FLUSH_RETRIES),
+    (USER, own::USERNAME),
+    (keys::PK_MODE, own::KEY_MODE),
+    (keys::PK_FIELDS, own::KEY_FIELDS),
+    (keys::TABLE_FORMAT, own::COLLECTION_FORMAT),
+    (keys::TRUNCATE_EVENTS, own::TRUNCATE_ENABLED),
+    (keys::MAX_RETRIES, own::FLUSH_RETRIES),
 ];
 
-/// The advice in the sink's messages that differs between the two classes in more than the name of a key.
-const ADVICE: [(&str, &str); 3] = [
-    ("`auto.create` to `true`", "`schema.evolution` to `basic`"),
-    ("`auto.evolve` to `true`", "`schema.evolution` to `basic`"),
-    ("`fields.whitelist`", "`field.exclude.list`"),
-];
+/// Confluent's key for selecting fields, and the key that has this purpose in Debezium's sink, with other values.
+const FIELD_SELECTION: (&str, &str) = ("fields.whitelist", "field.exclude.list");
 
 /// # Errors
 /// Returns a `Config` error that lists every problem, one per line.
@@ -56,7 +53,7 @@ pub(crate) fn settings(config: &ConfigMap) -> Result<SinkSettings> {
         config.get(own::COLLECTION_NAMING).map(str::trim) != Some(own::PASSTHROUGH_NAMING);
     // A table that gets a row for each record is a history, which keeps deleted rows on purpose.
     let is_history = settings.mode == InsertMode::Insert || settings.fields.key_mode == KeyMode::Kafka;
-    settings.reports_skipped_deletes = !is_history && config.get(sink::DELETE_ENABLED).is_none();
+    settings.reports_skipped_deletes = !is_history && config.get(keys::DELETE_ENABLED).is_none();
 
     if settings.database() == Database::MySql {
         // Turn off time zone conversion to match Debezium's JAR, which never converts a time without a zone, even for a
@@ -74,12 +71,12 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
     let evolves = if evolves { "true" } else { "false" };
     let quotes = parsed.boolean(own::QUOTE_IDENTIFIERS);
     let mut translated: ConfigMap = [
-        (keys::URL, parsed.string(keys::URL)),
-        (keys::QUOTE, if quotes { "always" } else { "never" }),
-        (keys::TABLE_TYPES, "TABLE,PARTITIONED TABLE,VIEW"),
-        (keys::CALENDAR, "PROLEPTIC_GREGORIAN"),
-        (sink::AUTO_CREATE, evolves),
-        (sink::AUTO_EVOLVE, evolves),
+        (URL, parsed.string(URL)),
+        (QUOTE, if quotes { "always" } else { "never" }),
+        (TABLE_TYPES, "TABLE,PARTITIONED TABLE,VIEW"),
+        (CALENDAR, "PROLEPTIC_GREGORIAN"),
+        (keys::AUTO_CREATE, evolves),
+        (keys::AUTO_EVOLVE, evolves),
         (NullDefaults::REPLACE_KEY, "false"),
     ]
     .into_iter()
@@ -87,10 +84,10 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
 
     // Copy these keys from the parsed values, so that Debezium's defaults apply.
     for (key, value) in [
-        (sink::BATCH_SIZE, parsed.long(sink::BATCH_SIZE).to_string()),
-        (sink::MAX_RETRIES, parsed.long(own::FLUSH_RETRIES).to_string()),
+        (keys::BATCH_SIZE, parsed.long(keys::BATCH_SIZE).to_string()),
+        (keys::MAX_RETRIES, parsed.long(own::FLUSH_RETRIES).to_string()),
         (
-            sink::TRUNCATE_EVENTS,
+            keys::TRUNCATE_EVENTS,
             parsed.boolean(own::TRUNCATE_ENABLED).to_string(),
         ),
     ] {
@@ -100,10 +97,10 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
     let extensions: Vec<String> = own::extensions().map(|key| key.name).collect();
     let unchanged = [
         "tasks.max",
-        keys::PASSWORD,
-        sink::INSERT_MODE,
-        sink::DELETE_ENABLED,
-        sink::TABLE_FORMAT,
+        PASSWORD,
+        keys::INSERT_MODE,
+        keys::DELETE_ENABLED,
+        keys::TABLE_FORMAT,
     ];
     let unchanged = unchanged.into_iter().chain(extensions.iter().map(String::as_str));
     // The renamed keys come last, so that `collection.name.format` takes precedence over its earlier name.
@@ -115,7 +112,7 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
 
     // Ignore the key fields in `kafka` mode, because Debezium's columns for the Kafka coordinates have fixed names.
     if parsed.string(own::KEY_MODE).eq_ignore_ascii_case("kafka") {
-        translated.remove(sink::PK_FIELDS);
+        translated.remove(keys::PK_FIELDS);
     }
     translated
 }
@@ -124,7 +121,7 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
 /// reports that error.
 fn parse_translated(parsed: &ParsedConfig, config: &ConfigMap) -> Option<(ParsedConfig, ConfigMap)> {
     let translated = translate(parsed, config);
-    let parsed = sink::sink_definition(Flavour::Confluent)
+    let parsed = keys::sink_definition(Flavour::Confluent)
         .parse(&translated)
         .ok()?;
     Some((parsed, translated))
@@ -150,8 +147,8 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
 
 /// Checks the table name format. The placeholders never add a dot, so the format alone determines a name's parts.
 fn name_problem(parsed: &ParsedConfig, config: &ConfigMap) -> Option<KeyError> {
-    let database = JdbcUrl::parse(parsed.string(keys::URL)).ok()?.database;
-    let mut formats = [own::COLLECTION_FORMAT, sink::TABLE_FORMAT].into_iter();
+    let database = JdbcUrl::parse(parsed.string(URL)).ok()?.database;
+    let mut formats = [own::COLLECTION_FORMAT, keys::TABLE_FORMAT].into_iter();
     let (key, format) = formats.find_map(|key| Some((key, config.get(key)?.trim())))?;
     towpath_sql_client::table::parse_in_any_database(format, database).err()?;
     let container = if database == Database::MySql {
@@ -172,11 +169,9 @@ pub(crate) fn connection_from(parsed: &ParsedConfig, config: &ConfigMap) -> Opti
 
 /// Replaces Confluent's keys in one of the sink's messages with Debezium's.
 pub(crate) fn reword(message: &str) -> String {
-    let advice = ADVICE.map(|(old, new)| (old.to_owned(), new.to_owned()));
-    let keys = RENAMED.map(|(old, new)| (format!("`{old}`"), format!("`{new}`")));
-    let replacements = advice.into_iter().chain(keys);
-    replacements.fold(message.to_owned(), |message, (old, new)| {
-        message.replace(&old, &new)
+    quoted::replace(message, |key| {
+        let mut pairs = RENAMED.into_iter().chain([FIELD_SELECTION]);
+        pairs.find_map(|(old, new)| (key == old).then(|| format!("`{new}`")))
     })
 }
 

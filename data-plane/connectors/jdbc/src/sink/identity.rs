@@ -4,8 +4,8 @@ use towpath_connect::{Claim, ConfigMap};
 use towpath_connector_kit::destination_claim;
 use towpath_sql_client::database::Database;
 
+use super::engines;
 use super::settings::{SinkClass, SinkSettings};
-use super::store;
 
 /// The query for PostgreSQL. Clones share the system identifier, but not the start time in microseconds.
 const POSTGRES: &str =
@@ -25,7 +25,7 @@ async fn identify(class: SinkClass, config: &ConfigMap) -> Option<Claim> {
         // Do not query SQLite, because opening the file would create it.
         Database::Sqlite => return None,
     };
-    let mut store = store::open(&settings).await.ok()?;
+    let mut store = engines::open(&settings).await.ok()?;
     let server = store.read(server).await;
     let container = store.read(container).await;
     store.close().await;

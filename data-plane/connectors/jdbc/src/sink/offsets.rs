@@ -21,8 +21,8 @@ use towpath_sql_client::stored::FENCED;
 use towpath_sql_client::table::TableId;
 
 use super::settings::SinkSettings;
-use super::store::{self, Store};
-use super::{plan, tables};
+use super::store::Store;
+use super::{engines, plan, tables};
 use position::{Position, Stored};
 use table::{OffsetsTable, Row, Rows, UNWRITTEN};
 
@@ -539,7 +539,7 @@ pub(crate) async fn alter(
 
     let attempt = "could not change the offsets in the table that `offsets.table` names";
     let altered = async {
-        let mut store = store::open(settings).await?;
+        let mut store = engines::open(settings).await?;
         table.prepare(store.as_mut()).await?;
         if table
             .read_all(store.as_mut())

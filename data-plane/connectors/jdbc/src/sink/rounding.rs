@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use towpath_connect::{Finding, FindingKind, Severity};
 
 use super::capacity::Check;
+use super::keys::ROUNDING;
 use super::settings::{InsertMode, SinkSettings};
 use super::store::Target;
-use crate::keys::choices::Choice;
-use crate::keys::sink::ROUNDING;
+use crate::keys::Choice;
 
 /// The maximum number of columns that get a finding.
 const MAX_REPORTED: usize = 5;

@@ -10,17 +10,16 @@ use towpath_java_time::moment::Calendar;
 use towpath_java_time::zone::{UTC, Zone};
 use towpath_sql_client::connection::{Connection, checked_connection};
 use towpath_sql_client::database::Database;
+use towpath_sql_client::keys::{OFFSETS_TABLE, URL};
 use towpath_sql_client::url::JdbcUrl;
 use towpath_sql_client::validation::{KeyError, check_connection};
 
 use super::debezium::{self, columns::Columns};
+use super::keys;
 use super::locks::LockTimeouts;
 use super::reading::Clocks;
 use super::rounding::Rounding;
-use crate::Flavour;
-use crate::keys::choices::Choice;
-use crate::keys::sink as keys;
-use crate::keys::{self as shared};
+use crate::keys::{AIVEN_QUOTE, CALENDAR, Choice, Flavour, QUOTE, TABLE_TYPES, TIMEZONE};
 
 /// The connector class whose keys, names and column types apply.
 #[derive(Clone, Copy, Debug)]
@@ -150,9 +149,9 @@ impl SinkSettings {
 
         let parsed = keys::sink_definition(flavour).parse(config)?;
         let connection = checked_connection(problems(&parsed, config), &parsed, config)?;
-        let offsets_table = Some(parsed.string(keys::OFFSETS_TABLE)).filter(|name| !name.is_empty());
+        let offsets_table = Some(parsed.string(OFFSETS_TABLE)).filter(|name| !name.is_empty());
         let table_types = match flavour {
-            Flavour::Confluent => parsed.list(shared::TABLE_TYPES).to_vec(),
+            Flavour::Confluent => parsed.list(TABLE_TYPES).to_vec(),
             Flavour::Aiven => ["TABLE", "PARTITIONED TABLE", "VIEW"].map(str::to_owned).to_vec(),
         };
 
@@ -225,8 +224,8 @@ pub(crate) fn trimmed(parsed: &ParsedConfig, key: &str) -> Vec<String> {
 
 fn table_names(flavour: Flavour, parsed: &ParsedConfig, database: Database) -> TableNames {
     let keeps_case = match flavour {
-        Flavour::Confluent => !parsed.string(shared::QUOTE).eq_ignore_ascii_case("never"),
-        Flavour::Aiven => parsed.boolean(shared::AIVEN_QUOTE),
+        Flavour::Confluent => !parsed.string(QUOTE).eq_ignore_ascii_case("never"),
+        Flavour::Aiven => parsed.boolean(AIVEN_QUOTE),
     };
     let pairs = parsed.list(keys::TOPICS_TO_TABLES).iter();
     let pairs = pairs.filter_map(|entry| entry.split_once(':'));
@@ -264,9 +263,9 @@ fn clocks(parsed: &ParsedConfig, config: &ConfigMap) -> Clocks {
     // it makes dates wrong by a day.
     let date_zone = config.get(keys::DATE_ZONE).unwrap_or_default().trim();
     Clocks {
-        zone: Zone::parse(parsed.string(shared::TIMEZONE)).unwrap_or(UTC),
+        zone: Zone::parse(parsed.string(TIMEZONE)).unwrap_or(UTC),
         shifts_dates: date_zone.eq_ignore_ascii_case("DB_TIMEZONE"),
-        calendar: Calendar::read(parsed, shared::CALENDAR),
+        calendar: Calendar::read(parsed, CALENDAR),
     }
 }
 
@@ -300,11 +299,10 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
         ));
     }
 
-    let is_sqlite =
-        JdbcUrl::parse(parsed.string(shared::URL)).is_ok_and(|url| url.database == Database::Sqlite);
-    if is_sqlite && parsed.string(keys::OFFSETS_TABLE).contains('.') {
+    let is_sqlite = JdbcUrl::parse(parsed.string(URL)).is_ok_and(|url| url.database == Database::Sqlite);
+    if is_sqlite && parsed.string(OFFSETS_TABLE).contains('.') {
         problems.push((
-            keys::OFFSETS_TABLE,
+            OFFSETS_TABLE,
             "`offsets.table` must be a name without a dot for SQLite".to_owned(),
         ));
     }

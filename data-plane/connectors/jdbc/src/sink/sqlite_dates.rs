@@ -5,9 +5,9 @@ use rusqlite::types::Value as RawValue;
 use towpath_database::properties::Properties;
 use towpath_java_time::moment::{Moment, Wall};
 
+use crate::engines::sqlite::{EPOCH_JULIAN_DAY, MILLIS_PER_DAY, Precision};
 use crate::sink::cell::Cell;
 use crate::sink::text;
-use crate::source::engines::sqlite::decode::{EPOCH_JULIAN_DAY, MILLIS_PER_DAY, Precision};
 
 /// The driver's default `date_string_format`, and the only one that is supported.
 pub(super) const TEXT_FORMAT: &str = "yyyy-MM-dd HH:mm:ss.SSS";

@@ -5,20 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tokio::time::timeout;
-use towpath_sql_client::connection::OPEN_TIMEOUT;
-use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
-use towpath_sql_client::postgres::PostgresClient;
 use towpath_sql_client::table::TableId;
 
 use super::capacity::Check;
 use super::cell::{Cell, EncodedKey};
-use super::engines::mysql::MySqlStore;
-use super::engines::sqlite::SqliteStore;
 use super::layout::Origin;
 use super::reading::FieldType;
-use super::settings::SinkSettings;
 use super::source_types::limits::Limit;
 
 /// A column as the catalog describes it.
@@ -333,24 +326,4 @@ pub(crate) trait Store: Send {
     }
 
     async fn close(self: Box<Self>);
-}
-
-pub(crate) async fn open(settings: &SinkSettings) -> Result<Box<dyn Store>, DbError> {
-    let opened = timeout(OPEN_TIMEOUT, open_without_timeout(settings)).await;
-    opened.map_err(|error| DbError::timed_out(&settings.connection.url, error))?
-}
-
-async fn open_without_timeout(settings: &SinkSettings) -> Result<Box<dyn Store>, DbError> {
-    let connection = &settings.connection;
-    Ok(match connection.url.database {
-        Database::MySql => {
-            let mut store = MySqlStore::open(connection).await?;
-            if settings.events.keeps_source_types {
-                store.use_neutral_session().await?;
-            }
-            Box::new(store)
-        }
-        Database::Postgres => Box::new(PostgresClient::open(connection).await?),
-        Database::Sqlite => Box::new(SqliteStore::open(connection).await?),
-    })
 }

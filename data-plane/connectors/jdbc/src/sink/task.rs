@@ -22,16 +22,16 @@ use towpath_sql_client::table::TableId;
 
 use self::missing_rows::MissingRows;
 use super::debezium::skipped_deletes::SkippedDeletes;
-use super::locks;
 use super::offsets::{self, Offsets};
 use super::parking::{self, Parking};
 use super::plan::Plans;
 use super::retries::Retries;
 use super::rounding::RoundedColumns;
 use super::settings::{InsertMode, SinkClass, SinkSettings};
-use super::store::{self, Store, WriteError};
+use super::store::{Store, WriteError};
 use super::tables::Tables;
 use super::writer::BatchError;
+use super::{engines, locks};
 
 /// Writes records to tables.
 pub(crate) struct JdbcSinkTask {
@@ -205,7 +205,7 @@ impl Started {
         if let Some(store) = self.store.take() {
             return Ok(store);
         }
-        let store = store::open(&self.settings).await?;
+        let store = engines::open(&self.settings).await?;
         self.has_connected = true;
         // Forget the cached tables, because the new connection may lead to another server or a restored database.
         self.forget_tables();

@@ -11,12 +11,9 @@ use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::validation::{DEADLINE, add, add_server_error, compare};
 
-use super::debezium;
 use super::settings::{self, SinkClass, SinkSettings};
-use super::store;
-use crate::keys::{self, sink};
-use crate::source::session;
-use crate::source::validation::can_connect;
+use super::{debezium, engines, keys};
+use crate::keys::can_connect;
 use targets::Findings;
 
 /// Adds validation errors to the results, and returns the warnings.
@@ -47,10 +44,10 @@ pub(crate) async fn validate(
 
     let tried = timeout(DEADLINE, async {
         let Some(settings) = &settings else {
-            session::open(&connection).await?.close().await;
+            engines::test_login(&connection).await?;
             return Ok(Findings::default());
         };
-        let mut store = store::open(settings).await?;
+        let mut store = engines::open(settings).await?;
         let findings = targets::check(store.as_mut(), settings, &topics, check.accepts_own_tables).await;
         store.close().await;
         findings
@@ -68,7 +65,7 @@ pub(crate) async fn validate(
             .as_ref()
             .map(|settings| settings.reword(&error))
             .unwrap_or(error);
-        add(results, sink::RELOAD, error);
+        add(results, keys::RELOAD, error);
     }
 
     // Report tables with rows under `change.events.reload`, because `kcctl replicate` refuses a new pipeline on any
@@ -76,7 +73,7 @@ pub(crate) async fn validate(
     let occupied = findings
         .occupied
         .into_iter()
-        .map(|warning| (sink::RELOAD, warning));
+        .map(|warning| (keys::RELOAD, warning));
     let others = findings.warnings.into_iter().map(|warning| ("topics", warning));
     occupied
         .chain(others)
@@ -89,7 +86,7 @@ fn check_keys(class: SinkClass, config: &ConfigMap, results: &mut [KeyResult]) -
     let connection = match class {
         SinkClass::Jdbc(flavour) => {
             let parsed = compare(
-                &sink::sink_definition(flavour),
+                &keys::sink_definition(flavour),
                 config,
                 results,
                 settings::problems,

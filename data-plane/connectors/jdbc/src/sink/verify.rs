@@ -17,19 +17,14 @@ use towpath_connect::verify::{RowKey, TargetChange, TargetReader, TargetRow};
 use towpath_connect::{ConnectorError, Result, SinkRecord};
 use towpath_connector_kit::change_events;
 use towpath_sql_client::connection::OPEN_TIMEOUT;
-use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 
-use super::batch;
 use super::cell::Cell;
-use super::engines::mysql::verify::MySqlTarget;
-use super::engines::postgres::verify::PostgresTarget;
-use super::engines::sqlite::verify::SqliteTarget;
-use super::naming;
 use super::plan::{self, MAX_PLANS, Plan, Plans, RejectionReason};
 use super::settings::{InsertMode, KeyMode, SinkSettings};
 use super::source_types::Arrival;
 use super::store::{Action, Target};
+use super::{batch, naming};
 use expected::{Binding, Expected};
 use session::TargetSession;
 use table::ComparedTable;
@@ -37,7 +32,7 @@ use values::Rounding;
 
 const ROUNDING_FIX: &str = "give the column a more precise type and repair the table, or accept that with `change.events.rounding=allow`";
 
-struct Reader<S: TargetSession> {
+pub(super) struct Reader<S: TargetSession> {
     settings: SinkSettings,
     link: Link<S>,
     has_exact_text: bool,
@@ -52,9 +47,8 @@ struct Reader<S: TargetSession> {
 /// A connection that is reopened when needed.
 struct Link<S>(Option<S>);
 
-/// # Errors
-/// Fails if the sink keeps no copy by key, or if the database is unavailable.
-pub(crate) async fn open(settings: SinkSettings) -> Result<Box<dyn TargetReader>> {
+/// Fails if the sink keeps no copy by key, which a comparison needs.
+pub(super) fn require_keyed_copy(settings: &SinkSettings) -> Result<()> {
     let problem = match (settings.mode, settings.fields.key_mode) {
         (InsertMode::Insert, _) => {
             "its `insert.mode` adds a row for each record instead of keeping a copy; set `insert.mode` to `upsert`"
@@ -62,13 +56,7 @@ pub(crate) async fn open(settings: SinkSettings) -> Result<Box<dyn TargetReader>
         (_, KeyMode::None | KeyMode::Kafka) => {
             "its rows do not have the keys of their source; set `pk.mode` to `record_key` or `record_value`"
         }
-        (_, KeyMode::RecordKey | KeyMode::RecordValue) => {
-            return match settings.database() {
-                Database::MySql => Reader::<MySqlTarget>::open(settings).await,
-                Database::Postgres => Reader::<PostgresTarget>::open(settings).await,
-                Database::Sqlite => Reader::<SqliteTarget>::open(settings).await,
-            };
-        }
+        (_, KeyMode::RecordKey | KeyMode::RecordValue) => return Ok(()),
     };
     Err(ConnectorError::config(format!(
         "the sink's tables cannot be compared: {}",
@@ -124,7 +112,7 @@ impl<S: TargetSession> TargetReader for Reader<S> {
 }
 
 impl<S: TargetSession> Reader<S> {
-    async fn open(settings: SinkSettings) -> Result<Box<dyn TargetReader>> {
+    pub(super) async fn open(settings: SinkSettings) -> Result<Box<dyn TargetReader>> {
         let mut link: Link<S> = Link(None);
         if let Err(error) = link.session(&settings).await {
             return Err(error.during("could not read the sink's tables"));

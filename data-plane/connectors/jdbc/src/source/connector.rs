@@ -12,21 +12,17 @@ use towpath_connect::{
     ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, Finding, FindingKind, OffsetMap, Result,
     Severity,
 };
-use towpath_java_time::zone::Zone;
-use towpath_sql_client::connection::Connection;
 use towpath_sql_client::table::TableId;
 use tracing::Instrument;
 
+use super::keys::choices::Mode;
 use super::monitor::{Listed, Listing, Monitor};
-use super::reader;
-use super::session;
 use super::settings::Settings;
-use super::table;
 use super::task::JdbcSourceTask;
-use super::{offset, validation};
-use crate::Flavour;
-use crate::keys;
-use crate::keys::choices::Mode;
+use super::{keys, offset, reader, table, validation};
+use crate::engines::properties::warn_of_unknown;
+use crate::keys::Flavour;
+use crate::table_list;
 
 /// The values of `mode` whose offsets identify the last copied row, and which therefore support exactly-once.
 const EXACT_MODES: &[&str] = &["incrementing", "timestamp+incrementing"];
@@ -119,7 +115,7 @@ impl SourceConnector for JdbcSourceConnector {
                     config.insert(key, mapping);
                 }
             }
-            config.insert(keys::TABLES, table::join(tables, database));
+            config.insert(keys::TABLES, table_list::join(tables, database));
             config.insert(keys::TABLES_FETCHED, are_known.to_string());
             if !missing.is_empty() {
                 config.insert(keys::TABLES_MISSING, missing.join(", "));
@@ -192,18 +188,6 @@ impl SourceConnector for JdbcSourceConnector {
             Flavour::Confluent => "io.confluent.connect.jdbc.source.JdbcSourceTask",
             Flavour::Aiven => "io.aiven.connect.jdbc.source.JdbcSourceTask",
         }
-    }
-}
-
-pub(crate) fn warn_of_unknown(connection: &Connection, zone: Zone) {
-    let unknown = session::unknown_properties(connection);
-    if !unknown.is_empty() {
-        let properties = unknown.join(", ");
-        let database = connection.url.database.name();
-        tracing::warn!(%properties, database, "these connection properties are not supported and are ignored");
-    }
-    if let Some(remark) = session::property_warning(connection, zone) {
-        tracing::warn!("{remark}");
     }
 }
 

@@ -105,7 +105,7 @@ mod tests {
     use towpath_connect::ConfigMap;
 
     use super::*;
-    use crate::Flavour;
+    use crate::keys::Flavour;
     use crate::source::settings::Settings;
 
     fn progress(entries: &[(&str, &str)]) -> Progress {

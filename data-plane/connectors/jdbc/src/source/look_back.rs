@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use towpath_connect::{OffsetMap, OffsetValue, Value};
 
+use super::keys::choices::Mode;
 use super::offset::{LOOK_BACK, Position};
 use super::settings::Settings;
-use crate::keys::choices::Mode;
 pub(crate) use ids::MissingIds;
 pub(crate) use times::RecentRows;
 

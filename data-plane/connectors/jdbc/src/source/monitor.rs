@@ -12,11 +12,11 @@ use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
 use towpath_sql_client::table::TableId;
 
-use super::cursor;
 use super::filter::TableFilter;
-use super::session::{self, FoundTable, Session};
+use super::session::{FoundTable, Session};
 use super::settings::{Progress, Selection, Settings};
 use super::table::find_duplicate_name;
+use super::{cursor, engines};
 
 /// How long the database may take to list its tables.
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -208,7 +208,7 @@ impl Monitor {
     async fn refresh(&mut self) -> Result<bool, DbError> {
         let mut session = match self.session.take() {
             Some(session) => session,
-            None => session::open(&self.settings.connection).await?,
+            None => engines::open(&self.settings.connection).await?,
         };
         let listed = timeout(LIST_TIMEOUT, list(session.as_mut(), &self.settings)).await;
         let listed = match listed.map_err(|error| DbError::lost(&self.settings.connection.url, error))? {

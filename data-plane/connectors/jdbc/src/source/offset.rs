@@ -6,7 +6,7 @@ use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
 use towpath_java_time::moment::Moment;
 use towpath_sql_client::table::TableId;
 
-use crate::keys::choices::Mode;
+use super::keys::choices::Mode;
 
 const INCREMENTING: &str = "incrementing";
 const TIMESTAMP: &str = "timestamp";

@@ -2,12 +2,11 @@
 //! with `poll` and feeds it through a bounded channel, which limits read-ahead. It stops when it is cancelled, when the
 //! receiver is dropped, or on a fatal error.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use towpath_connect::ConnectorError;
 use towpath_connect::error::Chain;
@@ -15,8 +14,9 @@ use towpath_connector_kit::{Backoff, Jitter};
 use towpath_sql_client::connection::Connection;
 use towpath_sql_client::error::{DbError, Remedy};
 
+use super::engines;
 use super::outages::Outages;
-use super::session::{self, Session};
+use super::session::{Session, within};
 use super::work::Work;
 
 /// The timeout for checking an idle connection.
@@ -128,7 +128,7 @@ impl Reader {
             Some(session) => session,
             None => self
                 .session
-                .insert(session::open(&self.work.settings.connection).await?),
+                .insert(engines::open(&self.work.settings.connection).await?),
         };
 
         let held = match self.work.read(session.as_mut(), index).await {
@@ -215,16 +215,6 @@ impl Reader {
     }
 }
 
-/// Awaits a response and treats a timeout as a lost connection.
-pub(crate) async fn within<T>(
-    connection: &Connection,
-    deadline: Duration,
-    answer: impl Future<Output = Result<T, DbError>>,
-) -> Result<T, DbError> {
-    let answer = timeout(deadline, answer).await;
-    answer.map_err(|error| DbError::lost(&connection.url, error))?
-}
-
 /// Connects when a connector or task starts, with a limited number of attempts.
 ///
 /// # Errors
@@ -233,7 +223,7 @@ pub(crate) async fn connect_at_start(connection: &Connection) -> Result<Box<dyn 
     let attempts = connection.attempts;
     let mut attempt = 1;
     loop {
-        let error = match session::open(connection).await {
+        let error = match engines::open(connection).await {
             Ok(session) => return Ok(session),
             Err(error) => error,
         };

@@ -9,7 +9,7 @@ use towpath_sql_client::error::DbError;
 use towpath_sql_client::table::TableId;
 
 use super::look_back::LookBack;
-use super::session::Session;
+use super::session::{IdStorage, Session};
 use super::settings::Settings;
 use super::statement;
 
@@ -18,24 +18,6 @@ const PAUSE_FACTOR: u32 = 20;
 
 const FIX: &str = "to read the table again, stop the connector, lower the table's offset with `kcctl patch offsets` \
                    or remove all offsets with `kcctl reset offsets`, and resume it";
-
-/// The files of a PostgreSQL table and of its ID sequence. They reveal a table that was refilled between two checks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct IdStorage {
-    pub(crate) table_file: u32,
-    pub(crate) sequence_file: u32,
-    pub(crate) sequence_type: u32,
-}
-
-impl IdStorage {
-    /// Whether the IDs were restarted. `VACUUM FULL` replaces only the table's file. Widening the IDs replaces both files,
-    /// but changes the sequence's type.
-    fn was_restarted_since(self, earlier: Self) -> bool {
-        self.table_file != earlier.table_file
-            && self.sequence_file != earlier.sequence_file
-            && self.sequence_type == earlier.sequence_type
-    }
-}
 
 /// What one check has seen.
 #[derive(Clone, Copy, Debug)]

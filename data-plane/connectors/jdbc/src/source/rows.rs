@@ -18,6 +18,7 @@ use towpath_connect::{
 use towpath_java_time::moment::Moment;
 use towpath_sql_client::error::{DbError, FieldError};
 
+use super::keys::choices::Mode;
 use super::look_back::LookBack;
 use super::offset::{Advance, LOOK_BACK, Partition, Position};
 use super::outages::Outages;
@@ -25,7 +26,6 @@ use super::schema::{Field, SchemaMemory};
 use super::settings::Settings;
 use super::temporal::Temporal;
 use super::types::{Column, SqlType, Target};
-use crate::keys::choices::Mode;
 pub(crate) use marks::find_name;
 use marks::{incrementing_field, missing};
 

@@ -7,8 +7,8 @@ use towpath_connect::data::logical;
 use towpath_connect::{Result, Schema, SchemaBuilder, SchemaRef, Type};
 use towpath_sql_client::error::FieldError;
 
+use super::keys::choices::Granularity;
 use super::types::{Column, Target, TypeMapping};
-use crate::keys::choices::Granularity;
 
 /// The decimal schema parameter that holds the precision.
 const PRECISION: &str = "connect.decimal.precision";
@@ -162,7 +162,7 @@ fn schema_of(target: &Target, optional: bool, mapping: &TypeMapping) -> Result<S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::choices::NumericMapping;
+    use crate::source::keys::choices::NumericMapping;
     use crate::source::types::{Digits, SqlType};
 
     const MAPPING: TypeMapping = TypeMapping {

@@ -1,18 +1,15 @@
 //! The database-independent connection interface that the source connector and its tasks use.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use tokio::time::timeout;
-use towpath_database::postgres::options as pgjdbc;
 use towpath_java_time::moment::Moment;
-use towpath_java_time::zone::Zone;
-use towpath_sql_client::connection::{Connection, OPEN_TIMEOUT};
-use towpath_sql_client::database::Database;
+use towpath_sql_client::connection::Connection;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::table::TableId;
 
-use super::engines::{mysql, postgres, sqlite};
 use super::fence::{Ahead, Upcoming, UpcomingTimes};
-use super::reused_ids::IdStorage;
 use super::rows::RowSink;
 use super::settings::Selection;
 use super::statement::Statement;
@@ -31,6 +28,24 @@ pub(crate) struct ColumnFacts {
 pub(crate) struct FoundTable {
     pub(crate) kind: String,
     pub(crate) table: TableId,
+}
+
+/// The files of a PostgreSQL table and of its ID sequence. They reveal a table that was refilled between two checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct IdStorage {
+    pub(crate) table_file: u32,
+    pub(crate) sequence_file: u32,
+    pub(crate) sequence_type: u32,
+}
+
+impl IdStorage {
+    /// Whether the IDs were restarted. `VACUUM FULL` replaces only the table's file. Widening the IDs replaces both files,
+    /// but changes the sequence's type.
+    pub(crate) fn was_restarted_since(self, earlier: Self) -> bool {
+        self.table_file != earlier.table_file
+            && self.sequence_file != earlier.sequence_file
+            && self.sequence_type == earlier.sequence_type
+    }
 }
 
 /// A database connection. Discard it after an error whose `DbError::remedy` is `Reconnect`.
@@ -84,34 +99,12 @@ pub(crate) trait Session: Send {
     async fn close(self: Box<Self>);
 }
 
-pub(crate) async fn open(connection: &Connection) -> Result<Box<dyn Session>, DbError> {
-    let opened = timeout(OPEN_TIMEOUT, open_without_timeout(connection)).await;
-    opened.map_err(|error| DbError::timed_out(&connection.url, error))?
-}
-
-async fn open_without_timeout(connection: &Connection) -> Result<Box<dyn Session>, DbError> {
-    Ok(match connection.url.database {
-        Database::MySql => Box::new(mysql::MySqlSession::open(connection).await?),
-        Database::Postgres => Box::new(postgres::PostgresSession::open(connection).await?),
-        Database::Sqlite => Box::new(sqlite::SqliteSession::open(connection).await?),
-    })
-}
-
-/// Returns the names of unknown driver properties.
-pub(crate) fn unknown_properties(connection: &Connection) -> Vec<String> {
-    let known: [&[&str]; 2] = match connection.url.database {
-        Database::MySql => towpath_database::mysql::options::KNOWN,
-        Database::Postgres => pgjdbc::KNOWN,
-        Database::Sqlite => sqlite::KNOWN,
-    };
-    connection.properties.unknown_names(&known)
-}
-
-/// Returns a warning about a known property whose value has no effect.
-pub(crate) fn property_warning(connection: &Connection, zone: Zone) -> Option<String> {
-    match connection.url.database {
-        Database::MySql => towpath_sql_client::mysql::options::property_warning(connection, zone),
-        Database::Postgres => pgjdbc::gss_warning(&connection.properties),
-        Database::Sqlite => None,
-    }
+/// Awaits a response and treats a timeout as a lost connection.
+pub(crate) async fn within<T>(
+    connection: &Connection,
+    deadline: Duration,
+    answer: impl Future<Output = Result<T, DbError>>,
+) -> Result<T, DbError> {
+    let answer = timeout(deadline, answer).await;
+    answer.map_err(|error| DbError::lost(&connection.url, error))?
 }

@@ -9,16 +9,17 @@ use towpath_java_time::moment::{Calendar, Moment};
 use towpath_java_time::zone::{UTC, Zone};
 use towpath_sql_client::connection::{Connection, checked_connection};
 use towpath_sql_client::database::Database;
+use towpath_sql_client::keys::URL;
 use towpath_sql_client::url::JdbcUrl;
 
 use super::cursor_columns::{self, ColumnChoice};
 use super::filter::TableFilter;
+use super::keys;
+use super::keys::choices::{Granularity, Mode, NumericMapping};
 use super::query::{Query, escapes};
 use super::temporal::Temporal;
 use super::types::TypeMapping;
-use crate::Flavour;
-use crate::keys::choices::{Choice, Granularity, Mode, NumericMapping};
-use crate::keys::{self};
+use crate::keys::{AIVEN_QUOTE, CALENDAR, Choice, Flavour, QUOTE, TABLE_TYPES, TIMEZONE};
 
 pub(crate) use checks::problems;
 
@@ -105,8 +106,8 @@ impl Settings {
             query: query(&parsed),
             query_suffix,
             quote: match flavour {
-                Flavour::Confluent => !parsed.string(keys::QUOTE).eq_ignore_ascii_case("never"),
-                Flavour::Aiven => parsed.boolean(keys::AIVEN_QUOTE),
+                Flavour::Confluent => !parsed.string(QUOTE).eq_ignore_ascii_case("never"),
+                Flavour::Aiven => parsed.boolean(AIVEN_QUOTE),
             },
             qualify: flavour == Flavour::Confluent || parsed.boolean(keys::AIVEN_QUALIFY),
             progress: progress(flavour, &parsed, config),
@@ -151,7 +152,7 @@ pub(crate) fn selection(parsed: &ParsedConfig) -> Selection {
         catalog_pattern: pattern(keys::CATALOG_PATTERN),
         schema_pattern: pattern(keys::SCHEMA_PATTERN),
         types: parsed
-            .list(keys::TABLE_TYPES)
+            .list(TABLE_TYPES)
             .iter()
             .map(|kind| kind.to_ascii_uppercase())
             .collect(),
@@ -171,7 +172,7 @@ pub(crate) fn query(parsed: &ParsedConfig) -> Option<Query> {
         (open, false)
     };
     // Without a valid URL the query never runs, so any dialect will do.
-    let database = JdbcUrl::parse(parsed.string(keys::URL)).map_or(Database::MySql, |url| url.database);
+    let database = JdbcUrl::parse(parsed.string(URL)).map_or(Database::MySql, |url| url.database);
     Query::new(&escapes::translate(text, database), is_masked, database)
 }
 
@@ -251,8 +252,8 @@ fn leaves_decimals(parsed: &ParsedConfig, config: &ConfigMap) -> bool {
 
 fn temporal(parsed: &ParsedConfig) -> Temporal {
     Temporal {
-        zone: Zone::parse(parsed.string(keys::TIMEZONE)).unwrap_or(UTC),
-        calendar: Calendar::read(parsed, keys::CALENDAR),
+        zone: Zone::parse(parsed.string(TIMEZONE)).unwrap_or(UTC),
+        calendar: Calendar::read(parsed, CALENDAR),
         granularity: Granularity::read(parsed, keys::GRANULARITY),
     }
 }

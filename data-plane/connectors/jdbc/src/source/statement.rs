@@ -4,11 +4,14 @@ use towpath_java_time::moment::Moment;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::table::TableId;
 
+use super::keys::choices::Mode;
 use super::offset::Position;
 use super::rows::Cursor;
 use super::settings::{InitialTimestamp, Settings};
 use super::unread::Unread;
-use crate::keys::choices::Mode;
+
+/// The SQLite function that converts any stored time value to microseconds since 1970.
+pub(crate) const MOMENT_FUNCTION: &str = "towpath_micros";
 
 /// A bind parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -311,7 +314,7 @@ impl Names {
             id: cursor.incrementing.as_ref().map(name).unwrap_or_default(),
             time: match database {
                 // SQLite has no timestamp type, so a custom function converts its numbers and texts to microseconds.
-                Database::Sqlite => format!("{}({time})", crate::source::engines::sqlite::MOMENT_FUNCTION),
+                Database::Sqlite => format!("{MOMENT_FUNCTION}({time})"),
                 Database::MySql | Database::Postgres => time,
             },
         }

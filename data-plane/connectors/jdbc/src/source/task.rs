@@ -17,17 +17,17 @@ use towpath_sql_client::database::Database;
 use towpath_sql_client::table::TableId;
 use tracing::Instrument;
 
+use super::keys;
+use super::keys::choices::Mode;
 use super::look_back::LookBack;
 use super::offset::{Partition, Position};
 use super::outages::Outages;
 use super::reader::{self, Reader, ReaderState};
 use super::rows::{Delivery, Route};
 use super::settings::Settings;
-use super::table;
 use super::work::{Reading, StartOffset, Work};
-use crate::Flavour;
-use crate::keys;
-use crate::keys::choices::Mode;
+use crate::keys::Flavour;
+use crate::table_list;
 
 const MISSING_HINT: &str =
     "check the names, `schema.pattern`, `catalog.pattern`, `table.types` and the user's privileges";
@@ -258,7 +258,7 @@ fn tables(settings: &Settings, config: &ConfigMap) -> Result<Vec<TableId>> {
         return Ok(Vec::new());
     }
     let text = config.get(keys::TABLES).unwrap_or_default();
-    table::parse_list(text, settings.database())
+    table_list::parse_list(text, settings.database())
         .ok_or_else(|| ConnectorError::config("the task's key `tables` is not a list of quoted names"))
 }
 

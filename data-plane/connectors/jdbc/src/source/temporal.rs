@@ -7,8 +7,8 @@ use towpath_java_time::moment::{Calendar, Moment, Wall};
 use towpath_java_time::zone::Zone;
 use towpath_sql_client::error::FieldError;
 
+use super::keys::choices::Granularity;
 use super::types::Target;
-use crate::keys::choices::Granularity;
 
 const NANOS_PER_DAY: i64 = MILLIS_PER_DAY * 1_000_000;
 

@@ -1,6 +1,6 @@
 //! Maps database column types, expressed as JDBC types, to Connect field types.
 
-use crate::keys::choices::{Granularity, NumericMapping};
+use super::keys::choices::{Granularity, NumericMapping};
 
 /// A column's type as its JDBC driver reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,12 +6,11 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ParsedConfig};
 use towpath_sql_client::connection::{Isolation, connection};
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::keys::URL;
 use towpath_sql_client::validation::{DEADLINE, add, compare};
 
-use super::session;
-use super::settings;
-use crate::Flavour;
-use crate::keys;
+use super::{engines, keys, settings};
+use crate::keys::{Flavour, can_connect};
 
 /// Adds validation errors to the results.
 pub(crate) async fn validate(flavour: Flavour, config: &ConfigMap, results: &mut [KeyResult]) {
@@ -23,16 +22,6 @@ pub(crate) async fn validate(flavour: Flavour, config: &ConfigMap, results: &mut
     }
 }
 
-/// Whether all connection keys are valid.
-pub(crate) fn can_connect(results: &[KeyResult]) -> bool {
-    let is_wrong = |result: &KeyResult| {
-        let concerns_connection =
-            result.name == keys::URL || result.name.starts_with(keys::CONNECTION_PREFIX);
-        concerns_connection && !result.errors.is_empty()
-    };
-    !results.iter().any(is_wrong)
-}
-
 async fn check_database(parsed: &ParsedConfig, config: &ConfigMap, results: &mut [KeyResult]) {
     let Some(mut connection) = connection(parsed, config) else {
         return;
@@ -42,9 +31,7 @@ async fn check_database(parsed: &ParsedConfig, config: &ConfigMap, results: &mut
     let query = settings::query(parsed);
 
     let conversation = async {
-        let mut session = session::open(&connection)
-            .await
-            .map_err(|error| (keys::URL, error))?;
+        let mut session = engines::open(&connection).await.map_err(|error| (URL, error))?;
         let answer = match &query {
             Some(query) if query.is_masked => {
                 let answer = session.prepare(query.text()).await;
@@ -64,7 +51,7 @@ async fn check_database(parsed: &ParsedConfig, config: &ConfigMap, results: &mut
     let (key, error) = match timeout(DEADLINE, conversation).await {
         Ok(Ok(())) => return,
         Ok(Err(problem)) => problem,
-        Err(error) => (keys::URL, DbError::timed_out(&connection.url, error)),
+        Err(error) => (URL, DbError::timed_out(&connection.url, error)),
     };
     add(results, key, Chain(&error).to_string());
 }

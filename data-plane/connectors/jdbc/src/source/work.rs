@@ -16,18 +16,17 @@ use towpath_sql_client::error::DbError;
 use towpath_sql_client::table::TableId;
 
 use super::cursor;
+use super::keys::choices::Mode;
 use super::look_back::LookBack;
 use super::offset::Position;
 use super::outages::Outages;
-use super::reader::within;
 use super::reused_ids::ReusedIds;
 use super::rows::{Cursor, Delivery, Purpose, Route, RowSink};
 use super::schema::SchemaMemory;
-use super::session::Session;
+use super::session::{Session, within};
 use super::settings::{InitialTimestamp, Settings};
 use super::statement::{self, Range, Statement};
 use super::unread::{self, Unread};
-use crate::keys::choices::Mode;
 use plan::{Plan, Planner};
 
 /// The timeout for fetching the database's time or a table's description.

@@ -6,7 +6,7 @@ use towpath_connect::{ParsedConfig, Type};
 use towpath_sql_client::database::Database;
 
 use super::types::{self, Column};
-use crate::keys::debezium as keys;
+use crate::sink::keys::debezium as keys;
 use crate::sink::layout::{Layout, Origin, Shapes};
 use crate::sink::settings::{Fields, KeyMode, SinkSettings, trimmed};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use towpath_connect::{Finding, SinkRecord, Topic};
 use towpath_connector_kit::change_events::TopicGaps;
 
-use crate::keys::sink::DELETE_ENABLED;
+use crate::sink::keys::DELETE_ENABLED;
 
 const FIX: &str = "To apply deletes, set `delete.enabled=true` and `primary.key.mode=record_key`. To keep deleted rows, \
                    set `delete.enabled=false`";

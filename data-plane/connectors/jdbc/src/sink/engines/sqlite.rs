@@ -16,6 +16,7 @@ use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::table::TableId;
 
+use crate::engines::sqlite::{BUSY_TIMEOUT, finish, while_opening, while_running};
 use crate::sink::cell::Cell;
 use crate::sink::row_faults::RowFault;
 use crate::sink::sqlite_dates::DateClass;
@@ -23,7 +24,6 @@ use crate::sink::store::{
     Action, Coupling, Fallback, Part, Store, TableColumn, TableFacts, Target, WriteError,
 };
 use crate::sink::{sqlite_pragmas, text};
-use crate::source::engines::sqlite::{BUSY_TIMEOUT, finish, while_opening, while_running};
 
 const DESCRIBE: &str = "SELECT c.name, upper(c.type), \
      (SELECT upper(type) FROM sqlite_master WHERE lower(name) = lower(?1) AND type IN ('table', 'view')), c.hidden > 1, \

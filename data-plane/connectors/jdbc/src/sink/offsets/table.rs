@@ -10,14 +10,14 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, Finding, FindingKind, Severity, TopicPartition};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, Remedy};
+use towpath_sql_client::keys::OFFSETS_TABLE;
 use towpath_sql_client::stored::{FENCED, PLAIN, stored_name};
 use towpath_sql_client::table::{self, TableId};
 
-use crate::keys::sink::OFFSETS_TABLE;
 use crate::sink::locks::LockWait;
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::Store;
-use crate::source::table::{join, parse_list};
+use crate::table_list::{join, parse_list};
 
 /// The offset of a partition for which nothing has been written yet.
 pub(super) const UNWRITTEN: i64 = -1;

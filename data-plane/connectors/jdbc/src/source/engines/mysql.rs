@@ -3,7 +3,7 @@
 mod ahead;
 mod clocks;
 mod decode;
-pub(crate) mod metadata;
+mod metadata;
 mod uncommitted_times;
 
 use async_trait::async_trait;

@@ -5,7 +5,7 @@
 
 mod ahead;
 mod arrays;
-pub(crate) mod decode;
+mod decode;
 mod guard;
 mod metadata;
 mod numeric;
@@ -24,9 +24,8 @@ use towpath_sql_client::postgres::PostgresClient;
 use towpath_sql_client::table::TableId;
 
 use crate::source::fence::{Ahead, Upcoming, UpcomingTimes};
-use crate::source::reused_ids::IdStorage;
 use crate::source::rows::{Purpose, RowSink};
-use crate::source::session::{ColumnFacts, FoundTable, Session};
+use crate::source::session::{ColumnFacts, FoundTable, IdStorage, Session};
 use crate::source::settings::Selection;
 use crate::source::statement::Statement;
 use crate::source::temporal::Temporal;

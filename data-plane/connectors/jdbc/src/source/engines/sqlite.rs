@@ -1,67 +1,31 @@
 //! The SQLite session. The library is blocking, so operations run one at a time on the blocking thread pool.
 
-pub(crate) mod decode;
+mod decode;
 mod files;
 mod metadata;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use async_trait::async_trait;
+use rusqlite::Connection as Db;
 use rusqlite::functions::FunctionFlags;
 use rusqlite::types::Value as RawValue;
-use rusqlite::{Connection as Db, ErrorCode};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 use towpath_java_time::moment::Moment;
 use towpath_sql_client::connection::{Connection, Isolation};
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::table::TableId;
 
+use crate::engines::sqlite::{BUSY_TIMEOUT, Precision, finish, while_opening, while_running};
 use crate::source::rows::RowSink;
 use crate::source::session::{ColumnFacts, FoundTable, Session};
 use crate::source::settings::Selection;
-use crate::source::statement::{Bind, Statement};
+use crate::source::statement::{Bind, MOMENT_FUNCTION, Statement};
 use crate::source::temporal::Temporal;
-use decode::{Precision, SqliteRow};
+use decode::SqliteRow;
 use files::{File, FileOptions, Progress, lock};
-
-/// The SQL function that converts any stored time value to microseconds since 1970.
-pub(crate) const MOMENT_FUNCTION: &str = "towpath_micros";
-
-/// The known properties: first the supported ones, then those that only tune the Java driver and are silently ignored.
-pub(crate) const KNOWN: [&[&str]; 2] = [
-    &[
-        "busy_timeout",
-        "date_class",
-        "date_precision",
-        "date_string_format",
-        "foreign_keys",
-        "journal_mode",
-        "mode",
-        "synchronous",
-    ],
-    &[
-        "cache",
-        "cache_size",
-        "enable_load_extension",
-        "encoding",
-        "locking_mode",
-        "mmap_size",
-        "open_mode",
-        "read_uncommitted",
-        "shared_cache",
-        "temp_store",
-        "transaction_mode",
-    ],
-];
-
-/// The default time to wait for a writer's lock.
-pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long `close` waits for the blocking work to finish.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A read-only session on a SQLite database file.
 pub(crate) struct SqliteSession {
@@ -136,52 +100,6 @@ impl SqliteSession {
             let file = Arc::clone(&self.file);
             self.work.spawn_blocking(move || file.forget());
         }
-    }
-}
-
-/// Waits for the blocking work of a session or store that is closing.
-pub(crate) async fn finish(mut work: JoinSet<()>, display_url: &str) {
-    let ended = async { while work.join_next().await.is_some() {} };
-    if timeout(CLOSE_TIMEOUT, ended).await.is_err() {
-        tracing::debug!(database = %display_url, "closing a database file took too long");
-    }
-}
-
-pub(crate) fn while_opening(error: rusqlite::Error, display_url: &str) -> DbError {
-    let database = display_url.to_owned();
-    let source = error.to_string().into();
-    match error.sqlite_error_code() {
-        Some(ErrorCode::NotADatabase | ErrorCode::DatabaseCorrupt) => DbError::Refused {
-            database,
-            advice: "the file is not a SQLite database".to_owned(),
-            source,
-        },
-        Some(ErrorCode::PermissionDenied) => DbError::Refused {
-            database,
-            advice: "the file may not be read by this process".to_owned(),
-            source,
-        },
-        // The file or its directory does not exist, or the path is a directory.
-        Some(ErrorCode::CannotOpen) => DbError::NotFound { database, source },
-        _ => DbError::Unreachable { database, source },
-    }
-}
-
-pub(crate) fn while_running(error: rusqlite::Error, display_url: &str) -> DbError {
-    let source = error.to_string().into();
-    match error.sqlite_error_code() {
-        // Lock contention, a concurrent schema change, or no memory or disk space for temporary files.
-        Some(
-            ErrorCode::DatabaseBusy
-            | ErrorCode::DatabaseLocked
-            | ErrorCode::FileLockingProtocolFailed
-            | ErrorCode::SchemaChanged
-            | ErrorCode::OutOfMemory
-            | ErrorCode::DiskFull,
-        ) => DbError::Busy(source),
-        Some(ErrorCode::OperationInterrupted) => DbError::Stopped,
-        Some(ErrorCode::CannotOpen | ErrorCode::SystemIoFailure) => DbError::lost(display_url, source),
-        _ => DbError::Statement(source),
     }
 }
 

@@ -3,7 +3,7 @@
 use towpath_connect::{ConfigMap, OffsetMap};
 
 use super::*;
-use crate::Flavour;
+use crate::keys::Flavour;
 use crate::source::types::SqlType;
 
 /// A row of an id, a time in milliseconds, and a text.

@@ -4,9 +4,9 @@
 use towpath_connect::{ConfigMap, ParsedConfig, Password};
 use towpath_sql_client::validation::{KeyError, check_connection};
 
-use crate::keys::choices::{Choice, Mode};
-use crate::keys::{self};
-use crate::source::settings;
+use crate::keys::Choice;
+use crate::source::keys::choices::Mode;
+use crate::source::{keys, settings};
 
 /// Returns all cross-key validation errors.
 pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyError> {

@@ -53,7 +53,7 @@ fn connection_settings_override_the_url_or_become_driver_properties() {
     assert_eq!(connection.password.as_ref().unwrap().expose(), "hush2");
     assert_eq!(connection.properties.flag("useSSL"), Some(true));
     assert_eq!(
-        crate::source::session::unknown_properties(connection),
+        crate::engines::properties::unknown_names(connection),
         ["oracle.net.x"]
     );
     assert!(!format!("{settings:?}").contains("hush"));

@@ -1,7 +1,7 @@
 //! Tests the exact SQL that is generated for each mode.
 
 use super::*;
-use crate::Flavour;
+use crate::keys::Flavour;
 use towpath_connect::ConfigMap;
 
 fn settings(url: &str, mode: &str, more: &[(&str, &str)]) -> Settings {
@@ -145,7 +145,7 @@ fn sqlite_query_normalizes_timestamps_before_comparing_them() {
         name: "articles".to_owned(),
     };
     let statement = build(&settings, Some(&bare), &cursor(&["t"]), &range(None, Some(5)));
-    let time = format!("{}(`t`)", crate::source::engines::sqlite::MOMENT_FUNCTION);
+    let time = format!("{MOMENT_FUNCTION}(`t`)");
     assert_eq!(
         statement.sql,
         format!("SELECT * FROM `articles` WHERE {time} > ? AND {time} < ? ORDER BY {time} ASC")

@@ -7,8 +7,8 @@ use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::table::TableId;
 
-use crate::keys::choices::Mode;
 use crate::source::fence::{Ahead, Fence, Upcoming, UpcomingTimes, Verdict};
+use crate::source::keys::choices::Mode;
 use crate::source::rows::Cursor;
 use crate::source::session::Session;
 use crate::source::settings::Settings;

@@ -11,8 +11,8 @@ use towpath_sql_client::error::DbError;
 use towpath_sql_client::mysql::MySqlClient;
 use towpath_sql_client::table::TableId;
 
+use crate::engines::mysql::text;
 use crate::sink::store::{Coupling, Descriptions, Fallback, TableColumn, TableFacts, UniqueKey};
-use crate::source::engines::mysql::metadata::text;
 
 /// A query of `information_schema`. Its first result column is the table's name. It has no join, because that would make
 /// MariaDB open every table on the server.

@@ -11,7 +11,7 @@ use crate::sink::cell::{Cell, Kind};
 use crate::sink::store::{Step, TargetColumn};
 use crate::sink::text;
 
-use crate::source::engines::postgres::decode::{EPOCH_DAYS, EPOCH_SECONDS};
+use crate::engines::postgres::{EPOCH_DAYS, EPOCH_SECONDS};
 
 /// The format in which a column's values are sent to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,6 +17,8 @@ use towpath_sql_client::postgres::PostgresClient;
 
 use super::arrays::{Column, Wire};
 use super::{column, refused, relation};
+use crate::decimal;
+use crate::engines::postgres::{EPOCH_DAYS, EPOCH_SECONDS, Raw};
 use crate::sink::capacity::Capacity;
 use crate::sink::cell::Cell;
 use crate::sink::settings::SinkSettings;
@@ -25,8 +27,6 @@ use crate::sink::text;
 use crate::sink::verify::session::{ColumnType, Page, Role, TargetSession};
 use crate::sink::verify::values::{self, JsonNumbers, Rounding};
 use crate::sink::writer::{self, Pass};
-use crate::source::engines::postgres::decode::{EPOCH_DAYS, EPOCH_SECONDS, Raw};
-use crate::source::number;
 
 const EPOCH_MICROS: i64 = EPOCH_SECONDS * 1_000_000;
 /// The session settings for a verification. `extra_float_digits` keeps the text of floats in arrays and geometric types
@@ -191,7 +191,7 @@ impl ColumnType for PostgresType {
                 let number = match cell {
                     Cell::Decimal(number) => number.clone(),
                     Cell::Integer(number) => Decimal::new(*number, 0),
-                    Cell::Text(text) => number::parse(text.as_bytes())?,
+                    Cell::Text(text) => decimal::parse(text.as_bytes())?,
                     _ => return None,
                 };
                 rounding.decimal(number, digits.map_or(i32::MAX, |(_, scale)| scale))
@@ -270,7 +270,7 @@ impl PostgresType {
             Some(Capacity::Float64) => Some(values::float64(f64::from_be_bytes(bytes.try_into().ok()?))),
             Some(Capacity::Bytes(_)) => Some(Value::Bytes(Bytes::copy_from_slice(bytes))),
             // NaN and the infinities stay text.
-            Some(Capacity::Decimal(_)) => match number::parse(bytes) {
+            Some(Capacity::Decimal(_)) => match decimal::parse(bytes) {
                 Some(number) => Some(Value::Decimal(number)),
                 None => text().map(Value::String),
             },

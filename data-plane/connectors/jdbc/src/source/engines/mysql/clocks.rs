@@ -15,7 +15,7 @@ use towpath_sql_client::error::DbError;
 use super::{MySqlSession, errors};
 use crate::source::rows::find_name;
 use crate::source::statement::Statement;
-use crate::source::table::parse_list;
+use crate::table_list::parse_list;
 
 /// Checks for a base table without virtual columns. Views and virtual columns may depend on the session's time zone.
 const IS_PLAIN: &str = "SELECT COUNT(*) FROM information_schema.tables t WHERE t.table_schema = COALESCE(?, DATABASE()) \

@@ -9,6 +9,7 @@ use towpath_sql_client::error::FieldError;
 use towpath_sql_client::mysql::options::{Behaviour, ZeroDates};
 
 use super::metadata::{Kind, Wire};
+use crate::decimal;
 use crate::source::number;
 use crate::source::rows::Row;
 use crate::source::temporal::Temporal;
@@ -103,7 +104,7 @@ fn from_bytes(bytes: Vec<u8>, target: &Target) -> Result<Value, FieldError> {
             .map_err(|_| FieldError::Unfit("text that is not UTF-8")),
         Target::Bytes => Ok(Value::Bytes(Bytes::from(bytes))),
         _ => {
-            let number = number::parse(&bytes).ok_or(FieldError::Unfit("a value that is not a number"))?;
+            let number = decimal::parse(&bytes).ok_or(FieldError::Unfit("a value that is not a number"))?;
             number::encode(number, target)
         }
     }
@@ -179,7 +180,7 @@ mod tests {
     use towpath_java_time::zone::UTC;
 
     use super::*;
-    use crate::keys::choices::Granularity;
+    use crate::source::keys::choices::Granularity;
     use crate::source::types::SqlType;
 
     const TEMPORAL: Temporal = Temporal {

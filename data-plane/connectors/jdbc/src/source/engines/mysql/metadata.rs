@@ -6,6 +6,7 @@ use towpath_sql_client::mysql::options::Behaviour;
 use towpath_sql_client::table::TableId;
 
 use super::clocks;
+use crate::engines::mysql::text;
 use crate::source::session::{ColumnFacts, FoundTable};
 use crate::source::settings::Selection;
 use crate::source::types::{Column, Digits, SqlType};
@@ -59,13 +60,6 @@ pub(super) fn tables_query(
         sql.push_str(&format!(" WHERE table_schema IN ({places})"));
     }
     (sql, binds)
-}
-
-pub(crate) fn text(row: &Row, index: usize) -> Option<String> {
-    match row.as_ref(index)? {
-        Value::Bytes(bytes) => String::from_utf8(bytes.clone()).ok(),
-        _ => None,
-    }
 }
 
 /// Parses a row of [`tables_query`].

@@ -4,39 +4,24 @@ use std::error::Error;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
-use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
+use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use towpath_connect::Value;
 use towpath_java_time::moment::{Moment, SECONDS_PER_DAY, Wall};
 use towpath_sql_client::error::FieldError;
 
 use super::shape::Kind;
 use super::{arrays, numeric};
+use crate::engines::postgres::{EPOCH_DAYS, EPOCH_SECONDS, Raw};
 use crate::source::number;
 use crate::source::rows::Row;
 use crate::source::statement::Bind;
 use crate::source::temporal::Temporal;
 use crate::source::types::Target;
 
-/// PostgreSQL's epoch, 2000-01-01, in days and in seconds since 1970-01-01.
-pub(crate) const EPOCH_DAYS: i64 = 10_957;
-pub(crate) const EPOCH_SECONDS: i64 = EPOCH_DAYS * SECONDS_PER_DAY;
 const MICROS_PER_DAY: i64 = SECONDS_PER_DAY * 1_000_000;
 /// The Java driver's values for `infinity` and `-infinity`, in milliseconds.
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
-
-/// The bytes of a value, whatever its type.
-pub(crate) struct Raw<'a>(pub(crate) &'a [u8]);
-
-impl<'a> FromSql<'a> for Raw<'a> {
-    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn Error + Sync + Send>> {
-        Ok(Self(raw))
-    }
-
-    fn accepts(_: &Type) -> bool {
-        true
-    }
-}
 
 pub(super) struct PgRow<'a> {
     row: &'a tokio_postgres::Row,
@@ -252,7 +237,7 @@ mod tests {
     use towpath_java_time::zone::Zone;
 
     use super::*;
-    use crate::keys::choices::Granularity;
+    use crate::source::keys::choices::Granularity;
 
     #[test]
     fn dates_and_timestamps_use_the_2000_epoch_and_support_infinity() {

@@ -5,36 +5,15 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use rusqlite::types::ValueRef;
 use towpath_connect::{Decimal, Value};
-use towpath_database::properties::Properties;
 use towpath_java_time::moment::{Civil, Moment, Wall};
 use towpath_sql_client::error::FieldError;
 
+use crate::decimal;
+use crate::engines::sqlite::{EPOCH_JULIAN_DAY, MILLIS_PER_DAY, Precision};
 use crate::source::number;
 use crate::source::rows::Row;
 use crate::source::temporal::Temporal;
 use crate::source::types::Target;
-
-pub(crate) const MILLIS_PER_DAY: f64 = 86_400_000.0;
-/// 1970-01-01T00:00:00Z as a Julian day.
-pub(crate) const EPOCH_JULIAN_DAY: f64 = 2_440_587.5;
-
-/// The unit of integers in time columns, from the driver property `date_precision`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Precision {
-    Seconds,
-    Millis,
-}
-
-impl Precision {
-    pub(crate) fn from_properties(properties: &Properties) -> Self {
-        let word = properties.get("date_precision").unwrap_or_default();
-        if word.eq_ignore_ascii_case("seconds") {
-            Self::Seconds
-        } else {
-            Self::Millis
-        }
-    }
-}
 
 pub(super) struct SqliteRow<'a, 'r> {
     row: &'a rusqlite::Row<'r>,
@@ -96,7 +75,7 @@ fn plain(value: ValueRef<'_>, target: &Target) -> Result<Value, FieldError> {
         }
         (ValueRef::Text(text), _) => {
             let number =
-                number::parse(text.trim_ascii()).ok_or(FieldError::Unfit("text that is not a number"))?;
+                decimal::parse(text.trim_ascii()).ok_or(FieldError::Unfit("text that is not a number"))?;
             number::encode(number, target)
         }
         (ValueRef::Blob(_), _) => Err(FieldError::Unfit("bytes that are neither a number nor text")),

@@ -10,6 +10,7 @@ use towpath_connect::{Decimal, Value};
 use towpath_sql_client::database::Database;
 
 use super::times::{self, DateTime, Fractions};
+use crate::decimal;
 use crate::sink;
 use crate::sink::capacity::{Capacity, round_as_mysql};
 use crate::sink::cell::{Cell, Kind};
@@ -17,7 +18,6 @@ use crate::sink::source_types::mysql_labels;
 use crate::sink::store::TargetColumn;
 use crate::sink::verify::session::{ColumnType, Role};
 use crate::sink::verify::values::{self, JsonNumbers, Rounding};
-use crate::source::number;
 
 #[derive(Clone, Debug)]
 pub(crate) struct MySqlType {
@@ -224,7 +224,7 @@ impl MySqlType {
             RawValue::Bytes(bytes) => match self.form {
                 Form::Bytes(_) => Value::Bytes(bytes.into()),
                 Form::Bit => bits(&bytes)?,
-                Form::Decimal(_) => Value::Decimal(number::parse(&bytes)?),
+                Form::Decimal(_) => Value::Decimal(decimal::parse(&bytes)?),
                 _ => self.canonical_text(ByteString::try_from(bytes).ok()?)?,
             },
         })
@@ -273,7 +273,7 @@ fn decimal(cell: &Cell) -> Option<Decimal> {
         Cell::Boolean(value) => Some(Decimal::new(u8::from(*value), 0)),
         Cell::Integer(number) => Some(Decimal::new(*number, 0)),
         Cell::Decimal(number) => Some(number.clone()),
-        Cell::Float32(_) | Cell::Float64(_) | Cell::Text(_) => number::parse(text(cell)?.trim().as_bytes()),
+        Cell::Float32(_) | Cell::Float64(_) | Cell::Text(_) => decimal::parse(text(cell)?.trim().as_bytes()),
         _ => None,
     }
 }

@@ -4,7 +4,7 @@ use towpath_java_time::moment::Calendar;
 use towpath_java_time::zone::Zone;
 
 use super::*;
-use crate::keys::choices::Granularity;
+use crate::source::keys::choices::Granularity;
 
 const BERLIN: Temporal = Temporal {
     zone: Zone::Fixed(3600),

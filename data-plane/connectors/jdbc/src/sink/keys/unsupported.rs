@@ -1,51 +1,34 @@
-//! Warnings about Java connector settings and JDBC driver properties that have no effect in Towpath.
+//! Warnings about the sink's settings that have no effect in Towpath.
 
 use towpath_connect::config_def::Default;
-use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConfigWarning, UnsupportedKey};
+use towpath_connect::{ConfigDef, ConfigMap, ConfigWarning, UnsupportedKey};
 use towpath_copy::keys::ORDERED;
-use towpath_database::iam;
 use towpath_java_time::zone::{UTC, Zone};
-use towpath_sql_client::connection::{self, Connection};
 use towpath_sql_client::database::Database;
+use towpath_sql_client::keys::{ATTEMPTS, BACKOFF, PASSWORD, URL};
 use towpath_sql_client::mysql::options::ZONE_PROPERTIES;
 use towpath_sql_target::settings::is_used;
 
 use super::debezium::NEEDS_JAVA;
-use super::sink::{self, HOLDLOCK, TRIM_LOG, sink_definition};
-use super::{ATTEMPTS, BACKOFF, CONNECTION_PREFIX, PASSWORD, TIMEZONE, URL};
-use crate::Flavour;
+use super::{HOLDLOCK, TRIM_LOG, sink_definition};
+use crate::engines::properties::{self, connection, key_of};
+use crate::keys::{COMPLEX_TYPES, Flavour};
 use crate::sink::sqlite_pragmas;
-use crate::source::session;
-
-const COMPLEX_TYPES: &str = "sql.complex.types.enable";
 
 /// The keys that are rejected, because ignoring one would write different data, or to a different place, than the user
 /// expects.
 const REFUSED: [&str; 4] = [
-    sink::TABLE_FORMAT,
-    sink::TABLE_NORMALIZE,
-    sink::TOPICS_TO_TABLES,
-    sink::FIELDS,
+    super::TABLE_FORMAT,
+    super::TABLE_NORMALIZE,
+    super::TOPICS_TO_TABLES,
+    super::FIELDS,
 ];
 
-pub(super) fn declare_for_source(definition: ConfigDef, flavour: Flavour) -> ConfigDef {
-    let definition = definition.warn_with(check_properties);
-    if flavour == Flavour::Aiven {
-        return definition;
-    }
-    let complex =
-        "arrays always become arrays, and `json` and `jsonb` columns become strings without a logical type";
-    let hstore = "`hstore` columns become strings in PostgreSQL's notation; for JSON, use `hstore_to_json` in a `query`";
-    definition
-        .unsupported(UnsupportedKey::ignored(COMPLEX_TYPES, complex).unless(&["false"]))
-        .unsupported(UnsupportedKey::blocking("hstore.handling.mode", hstore).unless(&["none"]))
-}
-
-pub(super) fn declare_for_sink(definition: ConfigDef, flavour: Flavour) -> ConfigDef {
+pub(super) fn declare(definition: ConfigDef, flavour: Flavour) -> ConfigDef {
     let waits =
         "the sink waits for an unavailable database without a limit, and retries every `retry.backoff.ms`";
     let definition = definition
-        .warn_with(check_properties)
+        .warn_with(properties::check)
         .warn_with(check_sqlite_sink)
         .unsupported(UnsupportedKey::ignored(ATTEMPTS, waits).unless(&["3"]))
         .unsupported(UnsupportedKey::ignored(BACKOFF, waits).unless(&["10000"]));
@@ -62,50 +45,6 @@ pub(super) fn declare_for_sink(definition: ConfigDef, flavour: Flavour) -> Confi
         )
 }
 
-/// Parses the URL and the driver properties, even if other keys are invalid.
-fn connection(config: &ConfigMap) -> Option<Connection> {
-    let parsed = ConfigDef::new()
-        .define(ConfigKey::string(URL))
-        .define(ConfigKey::password(PASSWORD).default_null())
-        .parse(config)
-        .ok()?;
-    connection::connection(&parsed, config)
-}
-
-/// Returns the key in which the user set a driver property: `connection.<property>`, or else `connection.url`.
-fn key_of(property: &str, config: &ConfigMap) -> String {
-    let own = format!("{CONNECTION_PREFIX}{property}");
-    if config.get(&own).is_some() {
-        own
-    } else {
-        URL.to_owned()
-    }
-}
-
-fn unknown_properties(connection: &Connection, config: &ConfigMap) -> Vec<ConfigWarning> {
-    let unknown = session::unknown_properties(connection).into_iter().map(|name| {
-        let database = connection.url.database;
-        let message =
-            format!("the connection property `{name}` is not supported for {database} and is ignored");
-        ConfigWarning::new(
-            key_of(&name, config),
-            iam::unused_reason(&name).unwrap_or(message),
-        )
-    });
-    unknown.collect()
-}
-
-fn check_properties(config: &ConfigMap) -> Vec<ConfigWarning> {
-    let Some(connection) = connection(config) else {
-        return Vec::new();
-    };
-    let mut warnings = unknown_properties(&connection, config);
-    let zone = config.get(TIMEZONE).and_then(Zone::parse).unwrap_or(UTC);
-    warnings
-        .extend(session::property_warning(&connection, zone).map(|remark| ConfigWarning::new(URL, remark)));
-    warnings
-}
-
 /// Returns warnings about the URL of Debezium's sink class. That class reads driver properties only from its URL, and
 /// has no `db.timezone`.
 pub(super) fn check_debezium_url(config: &ConfigMap) -> Vec<ConfigWarning> {
@@ -118,7 +57,7 @@ pub(super) fn check_debezium_url(config: &ConfigMap) -> Vec<ConfigWarning> {
     let Some(connection) =
         connection(&config).filter(|connection| connection.url.database == Database::MySql)
     else {
-        return check_properties(&config);
+        return properties::check(&config);
     };
 
     let shifts = |zone: &str| {
@@ -127,7 +66,7 @@ pub(super) fn check_debezium_url(config: &ConfigMap) -> Vec<ConfigWarning> {
     let mut names = ZONE_PROPERTIES.into_iter();
     let shifting = names.find(|name| connection.properties.get(name).is_some_and(shifts));
 
-    let mut warnings = unknown_properties(&connection, &config);
+    let mut warnings = properties::unknown(&connection, &config);
     warnings.extend(shifting.map(|name| {
         let message = format!(
             "the sink writes an instant to a `DATETIME` column in UTC, not in the zone of the connection property \
@@ -191,4 +130,30 @@ pub(super) fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWar
         })
     });
     warnings.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_of_the_other_format_are_reported() {
+        let warnings = |is_ordered| {
+            let config = [
+                ("copy.ordered", is_ordered),
+                ("copy.source", "s"),
+                ("connection.user", "u"),
+                ("batch.size", "5"),
+                ("fields.whitelist", "a"),
+                ("pk.mode", "none"),
+            ];
+            let found = sink_definition(Flavour::Aiven).warnings(&config.into_iter().collect());
+            found
+                .iter()
+                .map(|warning| format!("{} {}", warning.key, warning.is_blocking))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(warnings("true"), ["batch.size false", "fields.whitelist true"]);
+        assert_eq!(warnings("false"), ["copy.source false"]);
+    }
 }

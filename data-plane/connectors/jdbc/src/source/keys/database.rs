@@ -3,9 +3,10 @@
 use towpath_connect::Width;
 use towpath_connect::config_def::{ConfigKey, Validator};
 use towpath_connector_kit::key::{flag, list, optional, text};
-use towpath_sql_client::keys::{credentials_provider, dialect_name, retry_keys, url, user};
+use towpath_sql_client::keys::{Titled, credentials_provider, dialect_name, retry_keys, url, user};
 
 use super::*;
+use crate::keys::{CALENDAR, CALENDARS, in_group, words};
 
 pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     let groups = [
@@ -98,7 +99,7 @@ fn numbers() -> Vec<ConfigKey> {
             .doc("Use `numeric.mapping` instead; `true` is its `precision_only`."),
         optional(NUMERIC_MAPPING)
             .valid(Validator::Custom(validators::numeric_mapping))
-            .recommended(choices::words(validators::NUMERIC_MAPPINGS))
+            .recommended(words(validators::NUMERIC_MAPPINGS))
             .low()
             .titled(
                 Width::Short,
@@ -124,7 +125,7 @@ fn dialect(flavour: Flavour) -> Vec<ConfigKey> {
     if flavour == Flavour::Confluent {
         keys.push(
             text(CALENDAR, "LEGACY")
-                .valid(Validator::OneOfIgnoreCase(choices::CALENDARS))
+                .valid(Validator::OneOfIgnoreCase(CALENDARS))
                 .low()
                 .titled(Width::Short, "Date Calendar System")
                 .doc(

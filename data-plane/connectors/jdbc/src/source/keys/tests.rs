@@ -1,9 +1,12 @@
 //! Tests for the key definitions and their validators.
 
 use towpath_connect::config_def::{ConfigType, Default};
-use towpath_sql_client::keys::{CREDENTIALS_PROVIDER, DIALECT};
+use towpath_sql_client::keys::{
+    ATTEMPTS, BACKOFF, CREDENTIALS_PROVIDER, DIALECT, ISOLATION, PASSWORD, URL, USER,
+};
 
 use super::*;
+use crate::keys::{AIVEN_QUOTE, CALENDAR, QUOTE, TIMEZONE};
 
 fn errors(key: &str, value: &str) -> Vec<String> {
     let mut config = ConfigMap::new();
@@ -192,25 +195,4 @@ fn invalid_url_error_does_not_leak_the_password() {
     let errors = errors(URL, "jdbc:mysql://u:hush@h:99999/db?password=hush");
     assert_eq!(errors.len(), 1);
     assert!(!errors[0].contains("hush"), "{}", errors[0]);
-}
-
-#[test]
-fn keys_of_the_other_format_are_reported() {
-    let warnings = |is_ordered| {
-        let config = [
-            ("copy.ordered", is_ordered),
-            ("copy.source", "s"),
-            ("connection.user", "u"),
-            ("batch.size", "5"),
-            ("fields.whitelist", "a"),
-            ("pk.mode", "none"),
-        ];
-        let found = sink::sink_definition(Flavour::Aiven).warnings(&config.into_iter().collect());
-        found
-            .iter()
-            .map(|warning| format!("{} {}", warning.key, warning.is_blocking))
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(warnings("true"), ["batch.size false", "fields.whitelist true"]);
-    assert_eq!(warnings("false"), ["copy.source false"]);
 }

@@ -1,29 +1,6 @@
-//! Enums for the configuration keys that accept a fixed set of values.
+//! Enums for the source's configuration keys that accept a fixed set of values.
 
-use towpath_connect::ParsedConfig;
-use towpath_java_time::moment::Calendar;
-
-/// An enum that is parsed from a configuration value.
-pub(crate) trait Choice: Copy + 'static {
-    /// The accepted values and their variants; the first is the default.
-    const CHOICES: &'static [(&'static str, Self)];
-
-    /// Parses a value, ignoring case.
-    fn from_word(word: &str) -> Option<Self> {
-        let found = Self::CHOICES.iter().find(|(w, _)| w.eq_ignore_ascii_case(word));
-        found.map(|(_, choice)| *choice)
-    }
-
-    /// Reads a key, or returns the default if it is not set.
-    fn read(parsed: &ParsedConfig, key: &str) -> Self {
-        Self::from_word(parsed.string(key)).unwrap_or(Self::CHOICES[0].1)
-    }
-}
-
-/// Builds the list of recommended values for a key.
-pub(crate) fn words(words: &[&str]) -> Vec<String> {
-    words.iter().map(|&word| word.to_owned()).collect()
-}
+use crate::keys::Choice;
 
 /// `mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,12 +92,3 @@ pub(crate) const ISOLATIONS: &[&str] = &[
     "SERIALIZABLE",
     "SQL_SERVER_SNAPSHOT",
 ];
-
-pub(crate) const CALENDARS: &[&str] = &["LEGACY", "PROLEPTIC_GREGORIAN"];
-
-impl Choice for Calendar {
-    const CHOICES: &'static [(&'static str, Self)] = &[
-        ("LEGACY", Self::Legacy),
-        ("PROLEPTIC_GREGORIAN", Self::ProlepticGregorian),
-    ];
-}

@@ -1,14 +1,18 @@
 //! The sink connectors' configuration keys, in their UI groups.
 
+pub(crate) mod debezium;
+mod unsupported;
+
 use towpath_connect::config_def::{ConfigKey, ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, NullDefaults, Width};
 use towpath_connector_kit::change_events::UNCHANGED;
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, text};
-pub(crate) use towpath_sql_client::keys::OFFSETS_TABLE;
-use towpath_sql_client::keys::{credentials_provider, sink_keys};
+use towpath_sql_client::keys::{CONNECTION_PREFIX, OFFSETS_TABLE, Titled, credentials_provider, sink_keys};
 
-use super::unsupported::unused_keys;
-use super::*;
+use crate::keys::{
+    AIVEN_QUOTE, CALENDAR, CALENDARS, Flavour, QUOTE, TABLE_TYPES, TIMEZONE, in_group, timezone, words,
+};
+use unsupported::unused_keys;
 
 pub(crate) const INSERT_MODE: &str = "insert.mode";
 pub(crate) const BATCH_SIZE: &str = "batch.size";
@@ -63,7 +67,7 @@ pub(crate) fn sink_definition(flavour: Flavour) -> ConfigDef {
         Flavour::Confluent => |config| unused_keys(Flavour::Confluent, config),
         Flavour::Aiven => |config| unused_keys(Flavour::Aiven, config),
     });
-    unsupported::declare_for_sink(empty.define_all(groups.concat()), flavour)
+    unsupported::declare(empty.define_all(groups.concat()), flavour)
 }
 
 fn connection(flavour: Flavour) -> Vec<ConfigKey> {
@@ -104,7 +108,7 @@ fn writes(flavour: Flavour) -> Vec<ConfigKey> {
 pub(super) fn insert_mode(modes: &'static [&'static str]) -> ConfigKey {
     text(INSERT_MODE, "insert")
             .valid(Validator::OneOfIgnoreCase(modes))
-            .recommended(choices::words(modes))
+            .recommended(words(modes))
             .high()
             .titled(Width::Medium, "Insert Mode")
             .doc(
@@ -215,7 +219,7 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
     keys.extend([
         text(PK_MODE, "none")
             .valid(Validator::OneOfIgnoreCase(PK_MODES))
-            .recommended(choices::words(PK_MODES))
+            .recommended(words(PK_MODES))
             .high()
             .titled(Width::Medium, "Primary Key Mode")
             .doc(
@@ -232,7 +236,7 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
             .titled(Width::Long, "Fields Whitelist")
             .doc("The fields of the value that are written in addition to the key; empty means all."),
         text(TIMEZONE, "UTC")
-            .valid(Validator::Custom(validators::timezone))
+            .valid(Validator::Custom(timezone))
             .titled(Width::Medium, "DB Time Zone")
             .doc("The time zone for writing date-time values to columns without a zone."),
         NullDefaults::replace_key()
@@ -247,7 +251,7 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
 }
 
 fn confluent_mapping() -> Vec<ConfigKey> {
-    let one_of = |name, words| choice(name, words).recommended(choices::words(words)).low();
+    let one_of = |name, values| choice(name, values).recommended(words(values)).low();
     vec![
         one_of(DATE_ZONE, &["DB_TIMEZONE", "UTC"])
             .titled(Width::Medium, "Date Time Zone")
@@ -264,7 +268,7 @@ fn confluent_mapping() -> Vec<ConfigKey> {
         one_of(TIMESTAMP_PRECISION, &["microseconds", "nanoseconds"])
             .titled(Width::Medium, "Timestamp Precision")
             .doc("The unit of the fields in `timestamp.fields.list`."),
-        one_of(CALENDAR, choices::CALENDARS)
+        one_of(CALENDAR, CALENDARS)
             .titled(Width::Short, "Date Calendar System")
             .doc("The calendar of record dates before 1582-10-15: `LEGACY` is Julian."),
         text(STRING_COLUMN, "record_value")
@@ -298,7 +302,7 @@ fn names(flavour: Flavour) -> Vec<ConfigKey> {
     vec![
         text(QUOTE, "ALWAYS")
             .valid(Validator::OneOfIgnoreCase(QUOTING))
-            .recommended(choices::words(QUOTING))
+            .recommended(words(QUOTING))
             .titled(Width::Medium, "Quote Identifiers")
             .doc("`always`: names keep their case. `never`: they are in lower case in PostgreSQL."),
         flag(HOLDLOCK, true)

@@ -3,8 +3,10 @@
 use towpath_connect::Width;
 use towpath_connect::config_def::{ConfigKey, Validator};
 use towpath_connector_kit::key::{flag, int, list, long, text};
+use towpath_sql_client::keys::Titled;
 
 use super::*;
+use crate::keys::{TIMEZONE, in_group, timezone, words};
 
 pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     let groups = [pace(flavour), limits(flavour), output(flavour)];
@@ -80,7 +82,7 @@ fn output(flavour: Flavour) -> Vec<ConfigKey> {
                  that started earlier but commit later are not missed.",
             ),
         text(TIMEZONE, "UTC")
-            .valid(Validator::Custom(validators::timezone))
+            .valid(Validator::Custom(timezone))
             .titled(Width::Medium, "DB time zone")
             .doc("The time zone of date-time values that the database stores without a zone."),
     ];
@@ -89,7 +91,7 @@ fn output(flavour: Flavour) -> Vec<ConfigKey> {
         keys.push(
             text(GRANULARITY, "connect_logical")
                 .valid(Validator::OneOf(choices::GRANULARITIES))
-                .recommended(choices::words(choices::GRANULARITIES))
+                .recommended(words(choices::GRANULARITIES))
                 .low()
                 .titled(Width::Medium, "Timestamp granularity for timestamp columns")
                 .doc(

@@ -3,8 +3,10 @@
 use towpath_connect::Width;
 use towpath_connect::config_def::{ConfigKey, Validator};
 use towpath_connector_kit::key::{flag, int, list, long, text};
+use towpath_sql_client::keys::{ISOLATION, Titled};
 
 use super::*;
+use crate::keys::{AIVEN_QUOTE, QUOTE, in_group, words};
 
 pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     let groups = [mode(flavour), columns(flavour), initial(flavour), query(flavour)];
@@ -21,7 +23,7 @@ fn mode(flavour: Flavour) -> Vec<ConfigKey> {
     };
     vec![
         mode.dependents(&[INCREMENTING, TIMESTAMP, VALIDATE_NON_NULL])
-            .recommended(choices::words(choices::MODES.get(1..).unwrap_or_default()))
+            .recommended(words(choices::MODES.get(1..).unwrap_or_default()))
             .titled(Width::Medium, "Table Loading Mode")
             .doc(
                 "Which rows each poll reads. `bulk`: all rows. `incrementing`: rows with a larger value in a strictly \

@@ -1,9 +1,9 @@
 //! Custom validators for single values, beyond those built into `ConfigDef`.
 
 use towpath_connect::config_def::{ConfigValue, invalid};
-use towpath_java_time::zone::Zone;
 
-use super::choices::{Choice, NumericMapping};
+use super::choices::NumericMapping;
+use crate::keys::Choice;
 
 /// Kafka's maximum topic name length.
 const MAX_TOPIC_CHARS: usize = 249;
@@ -19,17 +19,6 @@ pub(super) fn numeric_mapping(key: &str, value: &ConfigValue) -> Result<(), Stri
                 "String must be one of (case insensitive): {}",
                 NUMERIC_MAPPINGS.join(", ")
             ),
-        )),
-        _ => Ok(()),
-    }
-}
-
-pub(super) fn timezone(key: &str, value: &ConfigValue) -> Result<(), String> {
-    match value {
-        ConfigValue::String(id) if Zone::parse(id).is_none() => Err(invalid(
-            key,
-            value,
-            "Invalid time zone identifier; use a region such as Europe/Berlin or an offset such as +02:00",
         )),
         _ => Ok(()),
     }

@@ -5,11 +5,11 @@ use towpath_connect::{ConfigDef, UnsupportedKey, Width};
 use towpath_connector_kit::change_events::SOURCE_PLACEHOLDERS;
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, long, optional, secret, text};
 use towpath_sql_client::database::Database;
-use towpath_sql_client::keys::check_url;
+use towpath_sql_client::keys::{PASSWORD, Titled, URL, check_url};
 use towpath_sql_client::url::JdbcUrl;
 
-use super::sink::{self, BATCH_SIZE, DELETE_ENABLED, TABLE_FORMAT};
-use super::{PASSWORD, Titled, URL, choices, in_group, unsupported};
+use super::{BATCH_SIZE, DELETE_ENABLED, TABLE_FORMAT, unsupported};
+use crate::keys::{in_group, words};
 
 pub(crate) const USERNAME: &str = "connection.username";
 pub(crate) const TRUNCATE_ENABLED: &str = "truncate.enabled";
@@ -46,12 +46,12 @@ pub(crate) fn definition() -> ConfigDef {
 
 /// Towpath's keys that this class shares with Confluent's. `truncate.enabled` replaces `change.events.truncate`.
 pub(crate) fn extensions() -> impl Iterator<Item = ConfigKey> {
-    let keys = sink::extensions().into_iter();
-    keys.filter(|key| key.name != sink::TRUNCATE_EVENTS)
+    let keys = super::extensions().into_iter();
+    keys.filter(|key| key.name != super::TRUNCATE_EVENTS)
 }
 
-fn one_of(name: &str, words: &'static [&'static str]) -> ConfigKey {
-    choice(name, words).recommended(choices::words(words))
+fn one_of(name: &str, values: &'static [&'static str]) -> ConfigKey {
+    choice(name, values).recommended(words(values))
 }
 
 fn connection() -> Vec<ConfigKey> {
@@ -77,7 +77,7 @@ fn connection() -> Vec<ConfigKey> {
 
 fn writes() -> Vec<ConfigKey> {
     let mut keys = vec![
-        sink::insert_mode(sink::INSERT_MODES),
+        super::insert_mode(super::INSERT_MODES),
         int(BATCH_SIZE, 500)
             .valid(Validator::AtLeast(0))
             .titled(Width::Short, "Batch Size")
@@ -92,7 +92,7 @@ fn writes() -> Vec<ConfigKey> {
             .titled(Width::Short, "Apply Truncations")
             .doc("Whether a truncate event empties its table. `false` skips the event with a warning."),
         choice(SCHEMA_EVOLUTION, &["none", "basic", "validate-only"])
-            .recommended(choices::words(&["none", "basic"]))
+            .recommended(words(&["none", "basic"]))
             .titled(Width::Short, "Schema Evolution")
             .doc("`basic` creates missing tables and adds missing columns. Otherwise they fail the task."),
     ];
@@ -146,7 +146,7 @@ fn retries() -> Vec<ConfigKey> {
         int(FLUSH_RETRIES, 5)
             .valid(Validator::AtLeast(0))
             .titled(Width::Short, "Maximum Retries")
-            .doc(sink::MAX_RETRIES_DOC),
+            .doc(super::MAX_RETRIES_DOC),
         long(FLUSH_DELAY, 1000)
             .valid(Validator::AtLeast(0))
             .titled(Width::Short, "Retry Backoff (millis)")
