@@ -2,7 +2,6 @@
 //! waiting for, their findings and their latest record errors. The lists are bounded, held in memory, and dropped with the
 //! unit.
 
-mod catch_up;
 mod error_log;
 mod findings;
 mod gap_queue;
@@ -11,7 +10,6 @@ mod lifecycle;
 mod monitor;
 mod progress;
 mod readiness;
-mod requests;
 mod runs;
 mod skips;
 mod waits;
@@ -26,9 +24,8 @@ use towpath_connect::record::SinkPlace;
 use towpath_connect::{OffsetMap, Topic};
 use towpath_plugin_catalog::InstalledPlugin;
 use towpath_plugin_catalog::stages::Stage;
-use towpath_types::{ConnectorName, Epoch, UnitId, UnitState};
+use towpath_types::{ConnectorName, UnitId, UnitState};
 
-pub use self::catch_up::RunGoal;
 pub(crate) use self::findings::FINDINGS_INTERVAL;
 pub use self::findings::{UnitFinding, UnitFindings};
 pub use self::gap_queue::{GapGroup, GapQueue, GapReport};
@@ -42,6 +39,7 @@ pub(crate) use self::skips::SkipStreak;
 use crate::copy_reports::CopyExchange;
 use crate::limits::ThrottledBy;
 use crate::meter::{Starts, TaskMeter};
+use crate::requests::UnitRequests;
 use crate::resources::ResourceLog;
 use crate::unit::UnitSpec;
 
@@ -164,16 +162,6 @@ impl Diagnostics {
         monitors.iter().map(|monitor| monitor.activity()).collect()
     }
 
-    /// Asks the instance of a connector for this many tasks. Returns `false` if that run is not on this worker.
-    pub fn request_tasks(&self, connector: &ConnectorName, epoch: Epoch, tasks: u32) -> bool {
-        let instance = UnitId::Connector(connector.clone());
-        let monitor = self.lock().get(&instance).and_then(Weak::upgrade);
-        let monitor = monitor.filter(|monitor| monitor.epoch() == Some(epoch));
-        monitor
-            .map(|monitor| monitor.requested_tasks.send_replace(Some(tasks)))
-            .is_some()
-    }
-
     /// Records that the lease has expired, and that other workers may run the current units after `end`.
     pub fn mark_lease_lost(&self, end: Instant) {
         for monitor in self.lock().values().filter_map(Weak::upgrade) {
@@ -209,7 +197,7 @@ impl Diagnostics {
     }
 
     /// Creates and registers the monitor of a starting unit.
-    pub(crate) fn begin(&self, unit: &UnitId) -> Arc<UnitMonitor> {
+    pub(crate) fn begin(&self, unit: &UnitId, requests: Arc<UnitRequests>) -> Arc<UnitMonitor> {
         let starts = match unit {
             UnitId::Connector(_) => &self.connector_starts,
             UnitId::Task(..) => &self.task_starts,
@@ -218,6 +206,7 @@ impl Diagnostics {
             unit,
             Arc::clone(starts),
             Arc::clone(&self.gap_queue),
+            requests,
         ));
 
         let mut units = self.lock();
@@ -253,7 +242,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn wait_time_accumulates_until_the_task_progresses_or_is_paused() {
-        let monitor = Diagnostics::default().begin(&unit("a", 0));
+        let monitor = Diagnostics::default().begin(&unit("a", 0), Arc::default());
         let minute = Duration::from_secs(60);
         monitor.set_state(UnitState::Running);
         monitor.set_waiting(&ConnectorError::retriable("down"));
@@ -271,8 +260,8 @@ mod tests {
     #[test]
     fn error_history_keeps_the_last_100_errors_but_counts_all() {
         let diagnostics = Diagnostics::default();
-        let monitor = diagnostics.begin(&unit("a", 0));
-        let _other = diagnostics.begin(&unit("b", 0));
+        let monitor = diagnostics.begin(&unit("a", 0), Arc::default());
+        let _other = diagnostics.begin(&unit("b", 0), Arc::default());
 
         for n in 0..250 {
             monitor.record_error(RecordError {

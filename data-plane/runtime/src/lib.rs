@@ -10,6 +10,7 @@ pub mod limits;
 pub mod meter;
 pub mod offsets;
 pub mod pipeline;
+pub mod requests;
 pub mod resources;
 pub mod topic_creation;
 pub mod topic_logs;

@@ -39,6 +39,7 @@ pub use crate::offsets::fences::Fences;
 pub use crate::offsets::reads::TopicReads;
 use crate::offsets::saved::SavedTopic;
 use crate::pipeline::Plugins;
+use crate::requests::Requests;
 
 /// A unit's current state. Sent only when it changes.
 #[derive(Clone, Debug)]
@@ -95,6 +96,7 @@ pub struct Environment {
     pub fences: Arc<Fences>,
     pub topic_reads: Arc<TopicReads>,
     pub diagnostics: Arc<Diagnostics>,
+    pub requests: Arc<Requests>,
     pub limits: Arc<Limits>,
     /// The exporter for record traces, or `None` if tracing is disabled.
     pub traces: Option<Arc<RecordTraces>>,

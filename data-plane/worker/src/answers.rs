@@ -194,9 +194,9 @@ impl Answering {
 
     fn scale_tasks(&self, question: v1::ScaleTasks) -> Answer {
         let epoch = towpath_types::Epoch(question.epoch);
-        let diagnostics = &self.environment.diagnostics;
+        let requests = &self.environment.requests;
         match towpath_types::ConnectorName::new(question.connector) {
-            Ok(name) if diagnostics.request_tasks(&name, epoch, question.tasks) => {
+            Ok(name) if requests.request_tasks(&name, epoch, question.tasks) => {
                 Answer::ScaleAccepted(v1::ScaleAccepted {})
             }
             _ => error(

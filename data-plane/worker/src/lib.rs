@@ -298,6 +298,7 @@ impl Worker {
                 memory: MemoryBudget::new(settings.memory_budget),
             }),
             diagnostics: Arc::default(),
+            requests: Arc::default(),
             traces: towpath_telemetry::record_traces(),
         }
     }

@@ -97,6 +97,7 @@ async fn measure(columns: usize) -> Outcome<f64> {
         local_log: None,
         limits: Arc::default(),
         diagnostics: Arc::default(),
+        requests: Arc::default(),
         traces: None,
     };
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use towpath_config::validation::Warning;
 use towpath_connect::source::SourceActivity;
@@ -15,20 +15,19 @@ use towpath_connect::{ConnectorError, Finding, Topic};
 use towpath_plugin_catalog::InstalledPlugin;
 use towpath_types::{Epoch, UnitId, UnitState};
 
-use super::catch_up::CatchUp;
 use super::error_log::ErrorLog;
 use super::findings::{Observed, UnitFinding};
 use super::gaps::{GapReporter, Listing, QueuedGaps};
 use super::lifecycle::Lifecycle;
 use super::progress::{NoProgress, Progress};
 use super::readiness::{Readiness, SinkInput};
-use super::requests::TaskRequests;
 use super::skips::{Sample, SkipStreak, Skips};
 use super::waits::{Reason, UNAVAILABLE_AFTER, Wait};
 use super::{GapQueue, RecordError, RecordOutcome};
 use crate::errors::trace;
 use crate::meter::{Starts, TaskMeter};
 use crate::offsets::OffsetStore;
+use crate::requests::UnitRequests;
 use crate::unit::UnitSpec;
 
 /// What one connector instance or task reports about itself: its state, failures, waits, findings, gaps and counters.
@@ -45,10 +44,8 @@ pub struct UnitMonitor {
     plugin: OnceLock<InstalledPlugin>,
     spec: OnceLock<Arc<UnitSpec>>,
     pub(crate) meter: Arc<TaskMeter>,
-    pub(crate) catch_up: CatchUp,
-    pub(crate) requests: TaskRequests,
-    /// The number of tasks that the control plane last requested from a connector instance. It outlasts a restart.
-    pub(crate) requested_tasks: watch::Sender<Option<u32>>,
+    /// For the checks of readiness and of runs, which ask the task to commit.
+    requests: Arc<UnitRequests>,
 }
 
 /// The parts that share a lock, so that a report never sees half of a failure or a restart.
@@ -66,7 +63,12 @@ struct State {
 }
 
 impl UnitMonitor {
-    pub(super) fn new(unit: &UnitId, starts: Arc<Starts>, gap_queue: Arc<GapQueue>) -> Self {
+    pub(super) fn new(
+        unit: &UnitId,
+        starts: Arc<Starts>,
+        gap_queue: Arc<GapQueue>,
+        requests: Arc<UnitRequests>,
+    ) -> Self {
         Self {
             unit: unit.clone(),
             state: Mutex::default(),
@@ -76,9 +78,7 @@ impl UnitMonitor {
             plugin: OnceLock::new(),
             spec: OnceLock::new(),
             meter: Arc::default(),
-            catch_up: CatchUp::default(),
-            requests: TaskRequests::default(),
-            requested_tasks: watch::Sender::new(None),
+            requests,
         }
     }
 
@@ -89,10 +89,6 @@ impl UnitMonitor {
     /// Returns `None` until the unit has been started.
     pub(super) fn epoch(&self) -> Option<Epoch> {
         self.spec.get().map(|spec| spec.epoch)
-    }
-
-    pub(super) fn unit_state(&self) -> UnitState {
-        self.lifecycle().state()
     }
 
     /// Records a failure. `next_start` is the delay until the automatic restart, if there is one.
@@ -120,9 +116,6 @@ impl UnitMonitor {
 
     pub(crate) fn set_spec(&self, spec: &Arc<UnitSpec>) {
         self.spec.get_or_init(|| Arc::clone(spec));
-        if let Some(run) = &spec.run {
-            self.catch_up.expect(run.number);
-        }
     }
 
     pub(crate) fn set_plugin(&self, plugin: &InstalledPlugin) {

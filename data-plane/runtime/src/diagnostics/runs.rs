@@ -2,7 +2,8 @@
 
 use towpath_types::{ConnectorName, Epoch, UnitId};
 
-use super::{Diagnostics, RunGoal};
+use super::Diagnostics;
+use crate::requests::RunGoal;
 
 #[derive(Clone, Debug)]
 pub struct RunProgress {

@@ -127,7 +127,7 @@ pub(super) async fn run(context: UnitContext, plugin: InstalledPlugin) -> Result
 impl ConnectorUnit {
     /// Keeps the instance in its target state until the unit is stopped.
     async fn follow(&mut self) -> Result<()> {
-        let mut requested_tasks = self.context.monitor.requested_tasks.subscribe();
+        let mut requested_tasks = self.context.requests.task_count.subscribe();
         while !self.context.stop.is_cancelled() {
             let target = *self.context.target.borrow_and_update();
             let retry = match self.move_to_state(target).await? {
@@ -271,7 +271,7 @@ impl ConnectorUnit {
             .get("tasks.max")
             .and_then(|text| text.trim().parse::<usize>().ok())
             .unwrap_or(1);
-        let autoscaled = (*self.context.monitor.requested_tasks.borrow()).or(self.context.spec.task_count);
+        let autoscaled = (*self.context.requests.task_count.borrow()).or(self.context.spec.task_count);
         let wanted = autoscaled.map_or(max, |tasks| max.min(tasks as usize));
 
         let question = self.instance.task_configs(wanted);

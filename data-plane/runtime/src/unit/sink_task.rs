@@ -182,7 +182,7 @@ impl SinkLoop {
         if let Some(group) = self.consumer.group() {
             self.task.requests.set_consumer_group(group);
         }
-        self.context.monitor.catch_up.set_checking_losses(true);
+        self.context.requests.catch_up.set_checking_losses(true);
 
         let stop = self.context.stop.clone();
         while !stop.is_cancelled() {
@@ -233,13 +233,13 @@ impl SinkLoop {
 
     /// Reports lost records and readiness on every call, and the other findings periodically.
     fn check_health(&mut self) {
-        let monitor = &self.context.monitor;
         self.notes.collect_losses(&mut self.consumer);
-        self.health.report_input(&mut self.consumer, monitor);
+        self.health
+            .report_input(&mut self.consumer, &self.context.monitor);
 
         let now = Instant::now();
         let is_checking = self.health.awaits_loss_checks(now) || self.consumer.may_have_lost_records();
-        monitor.catch_up.set_checking_losses(is_checking);
+        self.context.requests.catch_up.set_checking_losses(is_checking);
 
         if self.health.take_due(now) {
             self.notes.collect_plugin_findings(&self.task);
@@ -296,8 +296,8 @@ impl SinkLoop {
     async fn apply_requests(&mut self) -> Result<()> {
         let mut requests = self.task.requests.take_requests();
         self.take_reported().await?;
-        let monitor = &self.context.monitor;
-        if requests.commit || monitor.catch_up.take_sink_commit_request() || monitor.requests.take_commit() {
+        let of_leader = &self.context.requests;
+        if requests.commit || of_leader.catch_up.take_sink_commit_request() || of_leader.take_commit() {
             self.commit_due_at = Instant::now();
         }
         let sought = std::mem::take(&mut requests.seek);
@@ -349,7 +349,7 @@ impl SinkLoop {
             State::Waiting { retry_at } => retry_at.min(self.commit_due_at),
             State::Idle | State::HasBatch => self.commit_due_at,
         };
-        let max_wait = self.context.monitor.requests.poll_wait(MAX_POLL_WAIT);
+        let max_wait = self.context.requests.poll_wait(MAX_POLL_WAIT);
         let wait = max_wait.min(due_at.saturating_duration_since(Instant::now()));
 
         // A throttled task keeps polling without taking records, so that it stays in its group.

@@ -195,7 +195,7 @@ impl SourceLoop {
     async fn housekeep(&mut self) -> Result<UnitState> {
         let state = self.polling.state(Activity::wanted(&mut self.context));
         self.activity.report(state, &self.context);
-        let requests = &self.context.monitor.requests;
+        let requests = &self.context.requests;
         requests.deliver_repairs(&mut *self.polling.task, state);
         self.sending.check_connection()?;
         self.dispatcher().settle()?;
@@ -241,15 +241,15 @@ impl SourceLoop {
             _changed = self.context.target.changed() => {}
             () = self.sending.producer.delivered(), if self.sending.in_flight() > 0 => {}
             () = tokio::time::sleep_until(next_commit) => {}
-            () = self.context.monitor.requests.arrival() => {}
+            () = self.context.requests.arrival() => {}
             never = refresh_findings(&mut *self.polling.task, &self.context.monitor) => match never {},
         }
     }
 
     async fn commit_if_due(&mut self) {
         let has_caught_up = self.acknowledged.tracker.in_flight() == 0
-            && self.context.monitor.catch_up.is_source_commit_due();
-        let is_requested = self.context.monitor.requests.take_commit();
+            && self.context.requests.catch_up.is_source_commit_due();
+        let is_requested = self.context.requests.take_commit();
         if !self.polling.has_unsent {
             self.committer
                 .follow_task_request(self.acknowledged.tracker.in_flight());
@@ -259,7 +259,7 @@ impl SourceLoop {
             let is_durable = self.commit().await;
 
             if has_caught_up && is_durable {
-                self.context.monitor.catch_up.mark_committed();
+                self.context.requests.catch_up.mark_committed();
             }
         }
     }

@@ -29,6 +29,7 @@ use crate::diagnostics::{SkipStreak, UnitMonitor};
 use crate::errors::{FailureKind, trace};
 use crate::limits::{TaskMemory, Throttle};
 use crate::offsets::RetainedOffsets;
+use crate::requests::UnitRequests;
 
 /// The state that a unit's loop shares with its supervisor.
 #[derive(Clone)]
@@ -40,6 +41,7 @@ pub(super) struct UnitContext {
     pub(super) hold: watch::Receiver<Hold>,
     pub(super) stop: CancellationToken,
     pub(super) monitor: Arc<UnitMonitor>,
+    pub(super) requests: Arc<UnitRequests>,
     /// The last report. A std mutex: held briefly, never across an await.
     last_report: Arc<Mutex<Option<UnitReport>>>,
     pub(super) start_trace: Option<Arc<StartTrace>>,
@@ -73,6 +75,7 @@ impl UnitContext {
 
     fn send_report(&self, report: UnitReport) {
         self.monitor.set_state(report.state);
+        self.requests.set_state(report.state);
         if let Some(trace) = &self.start_trace {
             trace.on_report(&report);
         }
@@ -162,6 +165,7 @@ impl Units {
         let epoch = spec.epoch;
         let start_trace = StartTrace::begin(&spec);
         let tenant = spec.tenant.clone();
+        let requests = environment.requests.register(&spec);
 
         let context = UnitContext {
             environment: environment
@@ -172,7 +176,8 @@ impl Units {
             target: receiver,
             hold: hold.subscribe(),
             stop: stop.clone(),
-            monitor: environment.diagnostics.begin(&unit),
+            monitor: environment.diagnostics.begin(&unit, Arc::clone(&requests)),
+            requests,
             last_report: Arc::default(),
             start_trace: start_trace.clone(),
             secrets: Arc::default(),

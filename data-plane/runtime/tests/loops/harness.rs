@@ -140,6 +140,7 @@ impl Harness {
             local_log: None,
             limits: Arc::default(),
             diagnostics: Arc::default(),
+            requests: Arc::default(),
             traces: None,
         };
         Self {
@@ -232,8 +233,8 @@ impl Harness {
     }
 
     pub(crate) fn request_tasks(&self, epoch: u64, tasks: u32) -> bool {
-        let diagnostics = &self.environment.diagnostics;
-        diagnostics.request_tasks(self.connector().connector_name(), Epoch(epoch), tasks)
+        let requests = &self.environment.requests;
+        requests.request_tasks(self.connector().connector_name(), Epoch(epoch), tasks)
     }
 
     pub(crate) fn start_sink(&mut self) {

@@ -15,10 +15,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 async fn request_commits(harness: &Harness) {
     let unit = harness.unit();
     for _ in 0..5 {
-        harness
-            .environment
-            .diagnostics
-            .request_commit(unit.connector_name());
+        harness.environment.requests.request_commit(unit.connector_name());
         sleep(Duration::from_millis(250)).await;
     }
 }
@@ -29,8 +26,12 @@ async fn repair(harness: &Harness, table: &str) -> Result<()> {
         keys: Vec::new(),
         deletes: false,
     };
-    let (diagnostics, unit) = (&harness.environment.diagnostics, harness.unit());
-    diagnostics.repair(unit.connector_name(), repair).await
+    let unit = harness.unit();
+    harness
+        .environment
+        .requests
+        .repair(unit.connector_name(), repair)
+        .await
 }
 
 #[tokio::test(start_paused = true)]

@@ -25,7 +25,7 @@ impl Answering {
 
     pub(super) fn request_commit(&self, question: v1::RequestCommit) -> Answer {
         if let Ok(name) = ConnectorName::new(question.connector) {
-            self.environment.diagnostics.request_commit(&name);
+            self.environment.requests.request_commit(&name);
         }
         Answer::TaskNotified(v1::TaskNotified {})
     }
@@ -39,7 +39,7 @@ impl Answering {
             keys: question.keys.into_iter().map(|key| key.columns).collect(),
             deletes: question.deletes,
         };
-        match tokio::time::timeout(deadline, self.environment.diagnostics.repair(&name, repair)).await {
+        match tokio::time::timeout(deadline, self.environment.requests.repair(&name, repair)).await {
             Ok(Ok(())) => Answer::TaskNotified(v1::TaskNotified {}),
             Ok(Err(cause)) => error(409, Chain(&cause).to_string()),
             Err(_elapsed) => error(

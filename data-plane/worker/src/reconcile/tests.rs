@@ -133,6 +133,7 @@ fn environment(outbox: &Arc<Outbox>) -> Environment {
         local_log: None,
         limits: Arc::default(),
         diagnostics: Arc::default(),
+        requests: Arc::default(),
         traces: None,
     }
 }

@@ -169,6 +169,7 @@ pub(crate) fn environment(
         local_log: None,
         limits: Arc::default(),
         diagnostics: Arc::default(),
+        requests: Arc::default(),
         traces: None,
     }
 }

@@ -8,10 +8,11 @@ use towpath_connect::Severity;
 use towpath_types::UnitState;
 
 use super::UnitMonitor;
-use crate::diagnostics::findings::slow_start;
+use crate::diagnostics::findings::{missing_data, slow_start};
 use crate::diagnostics::skips::skip_cause;
 use crate::diagnostics::waits::Wait;
-use crate::diagnostics::{RunGoal, RunProgress, UnitActivity, UnitDiagnostics, UnitFindings};
+use crate::diagnostics::{RunProgress, UnitActivity, UnitDiagnostics, UnitFindings};
+use crate::requests::RunGoal;
 
 impl UnitMonitor {
     pub(in crate::diagnostics) fn snapshot(&self) -> UnitDiagnostics {
@@ -140,9 +141,10 @@ impl UnitMonitor {
     }
 
     pub(in crate::diagnostics) fn check_run(&self, goal: RunGoal) -> Option<RunProgress> {
+        let catch_up = &self.requests.catch_up;
         // Read this flag before the findings, so that if the check has ended, the findings contain any loss that it
         // found.
-        let is_checking_losses = self.catch_up.is_checking_losses();
+        let is_checking_losses = catch_up.is_checking_losses();
         let loss_check =
             is_checking_losses.then(|| "checking for lost records, or reading them again".to_owned());
 
@@ -164,7 +166,7 @@ impl UnitMonitor {
 
         // Only a source has an idle period.
         let is_source_task = self.unit.task_number().is_some() && !goal.idle.is_zero();
-        let missing_data = state
+        let missing_input = state
             .observed
             .missing_data(&self.spec.get()?.connector_config)
             .filter(|_| !is_source_task);
@@ -172,7 +174,7 @@ impl UnitMonitor {
 
         let not_running = (unit_state != UnitState::Running).then(|| "starting".to_owned());
         // Check the goal before reading the counters, so that the counters are final if the task has caught up.
-        let source_activity = self.catch_up.check(goal, self.meter.read.get());
+        let source_activity = catch_up.check(goal, self.meter.read.get());
         // The gap queue is checked last, because the leader judges the run by the gaps that it has stored.
         let is_storing = self.gaps.is_waiting();
         let storing = is_storing.then(|| "reporting whether data is missing".to_owned());
@@ -187,7 +189,7 @@ impl UnitMonitor {
             records_written: (self.meter.delivered.get()).saturating_sub(self.meter.skipped_after_put.get()),
             records_skipped: self.meter.skipped.get(),
             skip_cause,
-            missing_input: missing_data.or_else(|| self.catch_up.missing_input()),
+            missing_input: missing_input.or_else(|| missing_data(catch_up.findings().iter())),
             commits: self.meter.commits.get(),
         })
     }

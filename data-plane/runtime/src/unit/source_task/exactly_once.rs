@@ -166,7 +166,7 @@ impl ExactlyOnceLoop {
 
     /// Handles repairs and requested commits. A transaction that the connector defines is left open.
     async fn handle_requests(&mut self, state: UnitState, stop: &CancellationToken) -> Result<(), Ended> {
-        let requests = &self.context.monitor.requests;
+        let requests = &self.context.requests;
         requests.deliver_repairs(&mut *self.polling.task, state);
         if !requests.take_commit() {
             return Ok(());
@@ -183,10 +183,10 @@ impl ExactlyOnceLoop {
     /// Commits at the end of a run, unless the connector defines the boundaries and has left a transaction open.
     async fn commit_if_caught_up(&mut self, stop: &CancellationToken) -> Result<(), Ended> {
         let must_wait = stop.is_cancelled() || self.is_in_connector_transaction();
-        if !must_wait && self.context.monitor.catch_up.is_source_commit_due() {
+        if !must_wait && self.context.requests.catch_up.is_source_commit_due() {
             self.polling.collect_findings(&self.context);
             self.commit(stop).await?;
-            self.context.monitor.catch_up.mark_committed();
+            self.context.requests.catch_up.mark_committed();
         }
         Ok(())
     }
@@ -319,7 +319,7 @@ impl ExactlyOnceLoop {
             () = self.polling.stopping.request.cancelled() => {}
             _changed = self.context.target.changed() => {}
             () = tokio::time::sleep_until(next_copy) => {}
-            () = self.context.monitor.requests.arrival() => {}
+            () = self.context.requests.arrival() => {}
             never = super::refresh_findings(&mut *self.polling.task, &self.context.monitor) => match never {},
         }
     }

@@ -50,7 +50,7 @@ pub(super) struct Polling {
 impl Polling {
     pub(super) fn new(task: Box<dyn SourceTask>, context: &UnitContext) -> Self {
         // Restart the idle period, because an earlier task instance may have caught up without committing.
-        context.monitor.catch_up.restart_idle_period();
+        context.requests.catch_up.restart_idle_period();
         let connector_config = &context.spec.connector_config;
         Self {
             stopping: Stopping::new(&*task, context),
@@ -128,12 +128,12 @@ impl Polling {
         context: &UnitContext,
     ) -> Result<Option<Vec<SourceRecord>>> {
         let polled_task = self.has_polled.then_some(&*self.task);
-        if context.monitor.catch_up.has_reached_end(polled_task) {
+        if context.requests.catch_up.has_reached_end(polled_task) {
             self.sleep(END_OF_RUN_WAIT).await;
             return Ok(None);
         }
 
-        let max_wait = context.monitor.requests.poll_wait(max_wait);
+        let max_wait = context.requests.poll_wait(max_wait);
         let began = Instant::now();
         let polled = tokio::select! {
             biased;
@@ -205,7 +205,7 @@ impl Polling {
         // are.
         let listing = if !self.has_polled || self.has_unsent || context.stop.is_cancelled() {
             Listing::Partial
-        } else if context.monitor.catch_up.is_source_commit_due() {
+        } else if context.requests.catch_up.is_source_commit_due() {
             Listing::Final
         } else {
             Listing::Complete
@@ -216,7 +216,7 @@ impl Polling {
     /// Tracks the idle period of a run. Only consecutive empty polls of one task instance count.
     fn note_activity(&mut self, is_empty: bool, meter: &TaskMeter, context: &UnitContext) {
         context.monitor.note_poll(is_empty, || self.task.activity());
-        let catch_up = &context.monitor.catch_up;
+        let catch_up = &context.requests.catch_up;
         let was_empty = std::mem::replace(&mut self.was_empty, is_empty);
         if !(was_empty && is_empty) {
             catch_up.restart_idle_period();

@@ -137,8 +137,8 @@ fn topic_logs(context: &UnitContext, start: &TaskStart) -> Arc<TaskTopicLogs> {
 }
 
 fn current_run(context: &UnitContext) -> impl Fn() -> Option<u64> + Send + Sync + use<> {
-    // Hold the monitor weakly, because a plugin may keep its context after it stops, and a unit is reported for as long
-    // as its monitor exists.
-    let monitor = Arc::downgrade(&context.monitor);
-    move || monitor.upgrade()?.catch_up.current_run()
+    // Hold the requests weakly, because a plugin may keep its context after it stops, and a unit takes requests for as
+    // long as they exist.
+    let requests = Arc::downgrade(&context.requests);
+    move || requests.upgrade()?.catch_up.current_run()
 }

@@ -9,8 +9,6 @@ use tokio::time::Instant;
 use towpath_connect::Finding;
 use towpath_connect::source::{SourceActivity, SourceTask};
 
-use super::findings::missing_data;
-
 /// How often a sink commits in a run while records keep arriving. Each commit makes the sink flush.
 const BUSY_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -88,7 +86,7 @@ impl CatchUp {
         self.is_checking_losses.store(is_checking, Ordering::Release);
     }
 
-    pub(super) fn is_checking_losses(&self) -> bool {
+    pub(crate) fn is_checking_losses(&self) -> bool {
         self.is_checking_losses.load(Ordering::Acquire)
     }
 
@@ -104,7 +102,7 @@ impl CatchUp {
 
     /// Tracks the task's progress toward `goal`. Returns what a source task is doing, or `None` once it has caught up
     /// and committed.
-    pub(super) fn check(&self, goal: RunGoal, read: u64) -> Option<&'static str> {
+    pub(crate) fn check(&self, goal: RunGoal, read: u64) -> Option<&'static str> {
         let mut watch = self.lock();
         watch.take_if(|watch| watch.goal.run != goal.run);
         let watch = watch.get_or_insert_with(|| Watch::new(goal, read));
@@ -130,8 +128,13 @@ impl CatchUp {
         watch.map(|watch| watch.goal.run)
     }
 
-    pub(super) fn missing_input(&self) -> Option<String> {
-        missing_data(self.lock().as_ref()?.findings.iter())
+    /// Returns the findings that a source task had when it caught up.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let watch = self.lock();
+        watch
+            .as_ref()
+            .map(|watch| watch.findings.clone())
+            .unwrap_or_default()
     }
 
     /// Returns whether a source task has reached the end of the run's data and must not be polled. Call this only when
