@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod dependencies;
+mod formats;
 mod layout;
 mod readme;
 mod sources;
