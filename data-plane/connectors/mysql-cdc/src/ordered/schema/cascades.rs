@@ -7,7 +7,7 @@ use towpath_cdc::TableId;
 use towpath_copy::messages::{self, Layout, Reference};
 use towpath_mysql_ddl::shape::{Column, ColumnType, ForeignKey, Reaction, is_same_name};
 
-use super::catalog::Definitions;
+use super::definition::Definitions;
 use super::foldings::Foldings;
 use super::state::Entry;
 use super::tables::Tables;

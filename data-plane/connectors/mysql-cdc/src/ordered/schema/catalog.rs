@@ -7,9 +7,10 @@ use towpath_cdc::TableId;
 use towpath_copy::messages::{Catalog, ForeignKey, Name, Problem, Reference, Table};
 
 use super::cascades::{Cascades, Children, ancestors};
+use super::definition::Definitions;
 use super::foldings::Foldings;
+use super::shadows::shadowed;
 use super::state::{Entry, Flaw};
-use super::statements::shadowed;
 use super::tables::Tables;
 use super::{Definition, Reload};
 use crate::hash::stable_hash;
@@ -17,9 +18,6 @@ use crate::server::sql::quoted;
 
 /// IDs have at most this many bits, so that they are exact in JSON.
 const ID_BITS: u32 = 48;
-
-/// Table definitions, keyed by table ID.
-pub(super) type Definitions = BTreeMap<u64, Arc<Definition>>;
 
 /// What the catalogs so far have told the sink.
 ///

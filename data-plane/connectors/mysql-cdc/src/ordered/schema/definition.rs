@@ -1,18 +1,18 @@
 //! A table as the stream shows it, after column filters and masks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use towpath_cdc::hidden::Hiding;
 use towpath_cdc::{CommonSettings, TableId, TextMask};
 use towpath_copy::cells::Cell;
 use towpath_copy::conditions::Filter;
-use towpath_copy::messages::{Column, Index, IndexPart, Name, Problem, Table, Type, TypeKind};
+use towpath_copy::messages::{Column, Index, IndexPart, Name, Problem, Secrets, Table, Type, TypeKind};
 use towpath_mysql_ddl::shape::{self, ColumnType, IndexKind, Part, Shape};
 use towpath_mysql_types::{TextCodec, ValueError};
 use towpath_mysql_wire::{TextRow, quote_identifier};
 
 use super::Reload;
-use super::hiding::Treated;
 use super::state::Entry;
 use crate::hash::stable_hash;
 use crate::server::sql::quoted;
@@ -29,6 +29,9 @@ pub(crate) struct Definition {
     pub(crate) is_transactional: bool,
     pub(super) view: Arc<View>,
 }
+
+/// Table definitions, keyed by table ID.
+pub(super) type Definitions = BTreeMap<u64, Arc<Definition>>;
 
 /// The properties of a table that depend only on its own shape and name.
 pub(super) struct View {
@@ -56,6 +59,15 @@ pub(super) enum Treatment {
     Keep,
     Skip,
     Mask(TextMask),
+}
+
+/// What the rules do to the columns of a table.
+pub(super) struct Treated {
+    /// One treatment for each column of the shape.
+    pub(super) treatments: Vec<Treatment>,
+    pub(super) secrets: Secrets,
+    /// Set if the table has hidden values that no rule covers.
+    pub(super) exposure: Option<Problem>,
 }
 
 impl Definition {

@@ -6,24 +6,14 @@ use towpath_cdc::hidden::{Hiding, Mark, Ruling, update_marks};
 use towpath_cdc::{CommonSettings, TableId};
 use towpath_copy::conditions;
 use towpath_copy::hiding::{Outline, exposure, stems};
-use towpath_copy::messages::{Problem, Secrets};
+use towpath_copy::messages::Secrets;
 use towpath_mysql_ddl::shape::Column;
 
 use super::Reload;
-use super::definition::{EXCLUDED, Treatment};
-use super::server::Scope;
-use super::state::Entry;
-use super::surveys::Shown;
+use super::definition::{EXCLUDED, Treated, Treatment};
+use super::server::{Scope, Shown};
+use super::state::{Entry, inherit, is_hidden};
 use super::tables::Tables;
-
-/// What the rules do to the columns of a table.
-pub(super) struct Treated {
-    /// One treatment for each column of the shape.
-    pub(super) treatments: Vec<Treatment>,
-    pub(super) secrets: Secrets,
-    /// Set if the table has hidden values that no rule covers.
-    pub(super) exposure: Option<Problem>,
-}
 
 /// The tables with hidden data, at one time. A new table can be a backup of any of them.
 #[derive(Default)]
@@ -41,18 +31,6 @@ struct Original {
     lost: Vec<String>,
     condition: Option<conditions::Mark>,
     tested: Vec<String>,
-}
-
-pub(super) fn is_hidden(column: &Column) -> bool {
-    column.hidden_by != 0 || column.mark.is_some()
-}
-
-/// Hides a column that can have the values of `source`, unless it is hidden already.
-pub(super) fn inherit(column: &mut Column, source: &Column) {
-    if !is_hidden(column) {
-        column.hidden_by = source.hidden_by;
-        column.mark.clone_from(&source.mark);
-    }
 }
 
 impl Originals {

@@ -9,9 +9,8 @@ use towpath_mysql_ddl::Session;
 use towpath_mysql_ddl::shape::{Column, Edit, Edited, ForeignKey, Server, Shape, Step, steps};
 use towpath_mysql_wire::{Connection, Error, Flavor, TextRow, quote_identifier};
 
+use super::shadows::shadowed;
 use super::state::Flaw;
-use super::statements::shadowed;
-use super::surveys::{CatalogSnapshot, Shown};
 use crate::server::codes::{is_denied, is_table_missing};
 use crate::server::database::logs_cascades;
 use crate::server::sql::{quote_account, quoted};
@@ -43,6 +42,21 @@ pub(crate) struct Request {
     pub(super) tracked: BTreeSet<TableId>,
     /// The keys of the copied tables, if the server's tables are to be listed.
     pub(super) expected: Option<BTreeSet<TableId>>,
+}
+
+pub(crate) struct CatalogSnapshot {
+    pub(super) tables: BTreeMap<TableId, Shown>,
+    /// Whether the survey includes all tables that were not tracked yet.
+    pub(super) is_listing: bool,
+    pub(super) time_ms: i64,
+}
+
+pub(super) enum Shown {
+    Table(Shape),
+    OtherObject,
+    Missing,
+    Flawed(Flaw),
+    Locked,
 }
 
 impl Scope {

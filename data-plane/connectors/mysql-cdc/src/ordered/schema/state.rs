@@ -8,12 +8,11 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use towpath_cdc::TableId;
 use towpath_copy::conditions::Mark;
-use towpath_mysql_ddl::shape::Shape;
+use towpath_mysql_ddl::shape::{Column, Shape};
 use tracing::info;
 
 use super::Reload;
 use super::definition::View;
-use super::hiding::{inherit, is_hidden};
 
 /// How many dropped tables are remembered for a sink that has missed the catalog that dropped them. Such a sink keeps
 /// its copies of tables that were dropped earlier.
@@ -217,4 +216,16 @@ fn to_pairs<S: Serializer>(entries: &BTreeMap<TableId, Entry>, serializer: S) ->
 
 fn from_pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<TableId, Entry>, D::Error> {
     Vec::<(TableId, Entry)>::deserialize(deserializer).map(BTreeMap::from_iter)
+}
+
+pub(super) fn is_hidden(column: &Column) -> bool {
+    column.hidden_by != 0 || column.mark.is_some()
+}
+
+/// Hides a column that can have the values of `source`, unless it is hidden already.
+pub(super) fn inherit(column: &mut Column, source: &Column) {
+    if !is_hidden(column) {
+        column.hidden_by = source.hidden_by;
+        column.mark.clone_from(&source.mark);
+    }
 }

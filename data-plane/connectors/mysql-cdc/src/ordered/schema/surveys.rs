@@ -4,7 +4,7 @@
 //! which it is adopted. So for each table that no statement in between has mentioned, the survey has the definition at
 //! that later position.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use towpath_cdc::TableId;
@@ -14,7 +14,7 @@ use super::Reload;
 use super::cascades::Children;
 use super::conditions::{mark_possible_renames, unmute_tables};
 use super::hiding::Originals;
-use super::server::Request;
+use super::server::{CatalogSnapshot, Request, Shown};
 use super::state::{Entry, Flaw};
 use super::tables::Tables;
 
@@ -22,21 +22,6 @@ use super::tables::Tables;
 /// immediately, unless they have failed.
 const SUCCESSOR_TIMEOUT_MS: i64 = 10_000;
 const MISPREDICTED: &str = "the server has another definition than the binlog explains";
-
-pub(crate) struct CatalogSnapshot {
-    pub(super) tables: BTreeMap<TableId, Shown>,
-    /// Whether the survey includes all tables that were not tracked yet.
-    pub(super) is_listing: bool,
-    pub(super) time_ms: i64,
-}
-
-pub(super) enum Shown {
-    Table(Shape),
-    OtherObject,
-    Missing,
-    Flawed(Flaw),
-    Locked,
-}
 
 pub(super) fn request(tables: &mut Tables) -> Request {
     let is_listing = tables.begin_survey();

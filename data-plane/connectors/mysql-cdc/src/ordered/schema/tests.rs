@@ -3,7 +3,7 @@
 use towpath_copy::messages::Table;
 use towpath_mysql_ddl::shape::Server;
 
-use super::surveys::Shown;
+use super::server::Shown;
 use super::*;
 use crate::keys::Class;
 
