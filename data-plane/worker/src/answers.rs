@@ -308,14 +308,16 @@ fn error(status: u32, message: String) -> Answer {
         status,
         message,
         code: String::new(),
+        fix: String::new(),
     })
 }
 
 /// Builds the answer to a rejected request, with an error code that the control plane or its client acts on.
-fn rejection(code: ErrorCode, message: &str) -> Answer {
+fn rejection(code: ErrorCode, message: &str, fix: Option<&str>) -> Answer {
     Answer::Error(v1::AnswerError {
         status: 400,
         message: masked(message).into_owned(),
         code: code.as_str().to_owned(),
+        fix: masked(fix.unwrap_or_default()).into_owned(),
     })
 }

@@ -165,6 +165,7 @@ pub(super) fn error_from_answer(answer: Answer) -> ApiError {
             status,
             message,
             code,
+            fix,
         }) => {
             let status = u16::try_from(status)
                 .ok()
@@ -174,7 +175,7 @@ pub(super) fn error_from_answer(answer: Answer) -> ApiError {
                 status: status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
                 message,
             }
-            .with_code(ErrorCode::from_name(&code))
+            .with_code_and_fix(ErrorCode::from_name(&code), fix)
         }
         _ => ApiError::Internal("the worker sent a response of an unexpected type".into()),
     }

@@ -113,6 +113,7 @@ mod tests {
             status: 500,
             message: "no".into(),
             code: String::new(),
+            fix: String::new(),
         })
     }
 

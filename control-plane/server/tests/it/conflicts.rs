@@ -42,6 +42,7 @@ pub(crate) fn read_claims(question: v1::ReadClaims) -> v1::worker_answer::Answer
         return v1::worker_answer::Answer::Error(v1::AnswerError {
             status: 503,
             code: String::new(),
+            fix: String::new(),
             message,
         });
     }
@@ -50,6 +51,7 @@ pub(crate) fn read_claims(question: v1::ReadClaims) -> v1::worker_answer::Answer
         return v1::worker_answer::Answer::Error(v1::AnswerError {
             status: 400,
             code: String::new(),
+            fix: String::new(),
             message,
         });
     }

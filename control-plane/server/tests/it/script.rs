@@ -230,6 +230,7 @@ pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::
         return Answer::Error(v1::AnswerError {
             status: 500,
             code: String::new(),
+            fix: String::new(),
             message: "the connector does not like it".to_owned(),
         });
     }
@@ -241,6 +242,7 @@ pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::
         return Answer::Error(v1::AnswerError {
             status: 400,
             code: String::new(),
+            fix: String::new(),
             message,
         });
     }
@@ -280,6 +282,7 @@ pub(crate) fn set_log_level(
         return Answer::Error(v1::AnswerError {
             status: 404,
             code: String::new(),
+            fix: String::new(),
             message: format!("Logger {} not found.", change.logger),
         });
     }
@@ -317,6 +320,7 @@ pub(crate) fn unknown() -> v1::worker_answer::Answer {
     v1::worker_answer::Answer::Error(v1::AnswerError {
         status: 500,
         code: String::new(),
+        fix: String::new(),
         message: "the worker does not know this kind of request; is it older than the control plane?"
             .to_owned(),
     })

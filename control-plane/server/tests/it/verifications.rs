@@ -99,6 +99,7 @@ fn refusal(status: u32) -> Answer {
     Answer::Error(v1::AnswerError {
         status,
         code: String::new(),
+        fix: String::new(),
         message,
     })
 }

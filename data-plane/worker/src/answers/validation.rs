@@ -11,6 +11,7 @@ use towpath_config::validation::{
 };
 use towpath_connect::error::Chain;
 use towpath_connect::{LookupError, PluginKind};
+use towpath_plugin_catalog::CONNECTOR_CLASS;
 use towpath_types::copy::check::SourcePreparation;
 use towpath_types::copy::check_settings;
 use towpath_types::debezium::topics::CHECK;
@@ -37,7 +38,7 @@ impl Answering {
         let sample_topics = raw.remove(SAMPLE_TOPICS);
         let new_topics = raw.remove(CHECK);
         if let Err(cause) = self.environment.check_transport(&raw) {
-            return rejection(ErrorCode::NeedsKafka, &Chain(&cause).to_string());
+            return rejection(ErrorCode::NeedsKafka, &Chain(&cause).to_string(), None);
         }
         let resolved = match self.environment.resolved_unchecked(&raw) {
             Ok(resolved) => resolved,
@@ -59,7 +60,12 @@ impl Answering {
         let mut validation = match validate_with(options, request, &plugins, &self.defaults).await {
             Ok(validation) => validation,
             Err(refused @ ValidationError::UnknownClass(LookupError::NotFound { .. })) => {
-                return rejection(ErrorCode::UnknownClass, &refused.to_string());
+                // If the name resolves, it is the Java class of a native connector that is missing.
+                let name = resolved.config.get(CONNECTOR_CLASS).unwrap_or_default();
+                let fix = plugins
+                    .find_connector(name)
+                    .map(|native| plugins.advice(native.class));
+                return rejection(ErrorCode::UnknownClass, &refused.to_string(), fix.ok().as_deref());
             }
             Err(refused) => return error(u32::from(refused.status()), refused.to_string()),
         };
