@@ -203,7 +203,7 @@ pub(crate) fn client_error(error: towpath_kafka_api::ClientError) -> towpath_con
     use towpath_kafka_api::ClientError;
     match error {
         ClientError::Retriable(what) => ConnectorError::retriable(what),
-        ClientError::Config(what) => ConnectorError::config(what),
+        ClientError::Config(what) | ClientError::MissingTopic(what) => ConnectorError::config(what),
         ClientError::Refused(what) => ConnectorError::data(what),
         ClientError::Fatal(what)
         | ClientError::RestartTask(what)

@@ -44,6 +44,9 @@ pub enum ClientError {
     /// The client configuration is invalid. The message names the key.
     #[error("{0}")]
     Config(String),
+    /// An internal topic does not exist, and [`INTERNAL_TOPIC_CREATION`] forbids creating it. The message has the fix.
+    #[error("{0}")]
+    MissingTopic(String),
     /// A permanent error, such as an authorization failure or a topic that may not be created.
     #[error("{0}")]
     Fatal(String),

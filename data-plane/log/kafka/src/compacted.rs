@@ -43,7 +43,7 @@ pub(crate) async fn ensure(admin: &Admin, topic: &NewTopic, worker: &ConfigMap) 
             return Ok(());
         }
     } else if !admin.topic_exists(&topic.name).await? {
-        return Err(ClientError::Config(format!(
+        return Err(ClientError::MissingTopic(format!(
             "topic \"{}\" does not exist, and `{INTERNAL_TOPIC_CREATION}` is `false`; create the topic with \
              `cleanup.policy=compact` and restart the failed tasks, or set the key to `true`",
             topic.name

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Topic};
 use towpath_kafka_api::{
-    ClientError, ClientOwner, CompactedTopic, INTERNAL_TOPIC_CREATION, KafkaClients, NewTopic,
-    OutgoingRecord, RawHeader, RecordProducer,
+    ClientError, ClientOwner, CompactedTopic, KafkaClients, NewTopic, OutgoingRecord, RawHeader,
+    RecordProducer,
 };
 use towpath_types::Epoch;
 use tracing::warn;
@@ -139,8 +139,8 @@ impl SharedOffsets {
         let Some((topic, cause)) = &self.unreadable else {
             return Ok(());
         };
-        if matches!(cause, ClientError::Config(reason) if reason.contains(INTERNAL_TOPIC_CREATION)) {
-            // The topic is missing. Return the cause unchanged, because its message already tells the user what to do.
+        if matches!(cause, ClientError::MissingTopic(_)) {
+            // Return the cause unchanged, because its message already tells the user what to do.
             return Err(crate::unit::client_error(cause.clone()));
         }
 
@@ -271,4 +271,33 @@ pub(crate) async fn send_all<P: RecordProducer + ?Sized>(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error as _;
+
+    use super::*;
+
+    fn error_for(cause: ClientError) -> ConnectorError {
+        let owner = OffsetsOwner {
+            connector: &"orders".into(),
+            task: 0,
+            config: &ConfigMap::new(),
+            epoch: Epoch::from(1),
+        };
+        let mut shared = SharedOffsets::new(owner, Vec::new());
+        shared.unreadable = Some(("offsets".to_owned(), cause));
+        shared.require_readable().unwrap_err()
+    }
+
+    #[test]
+    fn only_a_missing_topic_is_reported_without_advice_on_privileges() {
+        let missing = error_for(ClientError::MissingTopic("create it".to_owned()));
+        assert_eq!(missing.message(), "create it");
+
+        let other = error_for(ClientError::Config("denied".to_owned()));
+        assert!(other.message().contains("Grant READ"), "{other}");
+        assert_eq!(other.source().unwrap().to_string(), "denied");
+    }
 }

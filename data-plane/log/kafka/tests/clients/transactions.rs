@@ -182,6 +182,23 @@ async fn timed_out_transaction_is_reported_as_expired_not_fenced() {
 }
 
 #[tokio::test]
+async fn an_offsets_topic_that_may_not_be_created_is_reported_as_missing() {
+    let kafka = kafka().await;
+    let clients = clients(&kafka, &[(towpath_kafka_api::INTERNAL_TOPIC_CREATION, "false")]);
+    let topic = NewTopic {
+        name: unique("absent").to_string(),
+        partitions: 1,
+        replication_factor: 1,
+        configs: ConfigMap::new(),
+    };
+    let refused = clients.ensure_topic(&owner("maker", &[]), &topic).await;
+    assert!(
+        matches!(refused, Err(ClientError::MissingTopic(_))),
+        "{refused:?}"
+    );
+}
+
+#[tokio::test]
 async fn an_offsets_topic_that_is_not_compacted_is_refused() {
     let kafka = kafka().await;
     let clients = clients(&kafka, &[]);
