@@ -5,7 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
 use percent_encoding::percent_decode_str;
 use towpath_config_files::text;
-use towpath_transport::{ClientAuth, PemFile, PemFiles, SettingError, Tls};
+use towpath_transport::{ClientAuth, PemFile, PemFiles, Tls};
+use towpath_types::SettingError;
 use url::Url;
 
 use crate::args::GlobalArgs;

@@ -14,8 +14,9 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use towpath_transport::{
     Authority, AuthorityError, CertificateRequest, ClientAuth, JoinToken, PemFile, PemFiles, PrivateKey,
-    SettingError, Subject, unix_seconds,
+    Subject, unix_seconds,
 };
+use towpath_types::SettingError;
 
 use crate::printer::Printer;
 

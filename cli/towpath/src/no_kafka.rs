@@ -14,7 +14,7 @@ use towpath_config::worker_config::keys::{LOG_MAX_BYTES, MIN_LOG_BYTES};
 use towpath_connect::ConfigMap;
 use towpath_kafka_api::KafkaClients;
 use towpath_local_log::{LocalLog, OpenError, check_space};
-use towpath_transport::SettingError;
+use towpath_types::SettingError;
 use towpath_worker::WorkerSettings;
 use tracing::warn;
 

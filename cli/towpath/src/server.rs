@@ -15,8 +15,7 @@ use tokio_util::sync::CancellationToken;
 use towpath_config::secrets::masked;
 use towpath_kafka_api::KafkaClients;
 use towpath_server::{NodeArgs, RunError, StartError, Storage};
-use towpath_transport::SettingError;
-use towpath_types::Chain;
+use towpath_types::{Chain, SettingError};
 use towpath_worker::{Role, RunningWorker, SettingsError, Worker, WorkerError, WorkerSettings};
 use tracing::{error, info, warn};
 

@@ -10,8 +10,7 @@ use serde::Deserialize;
 use towpath_config_files::text;
 use towpath_raft::DEFAULT_ELECTION_TIMEOUT;
 use towpath_telemetry::{LogFormat, LogFormatError};
-use towpath_transport::SettingError;
-use towpath_types::{LogLevels, LogLevelsError, NodeId};
+use towpath_types::{LogLevels, LogLevelsError, NodeId, SettingError};
 
 use crate::config::{
     Config, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_PEER_ADDRESS, DEFAULT_REST_ADDRESS, Group,

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_raft::{ClusterStore, DEFAULT_ELECTION_TIMEOUT, Member};
-use towpath_transport::{Protection, SettingError};
-use towpath_types::NodeId;
+use towpath_transport::Protection;
+use towpath_types::{NodeId, SettingError};
 
 use crate::placement::PlacementSettings;
 use crate::security::Security;

@@ -20,7 +20,8 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use towpath_raft::GroupLogins;
-use towpath_transport::{Connection, SettingError, Subject};
+use towpath_transport::{Connection, Subject};
+use towpath_types::SettingError;
 
 use self::audit::Audit;
 use self::denial::Denial;

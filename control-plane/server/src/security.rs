@@ -4,9 +4,8 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use towpath_transport::{
-    Authority, ClientAuth, Dialer, PemFile, PemFiles, Protection, SettingError, Subject, Tls,
-};
+use towpath_transport::{Authority, ClientAuth, Dialer, PemFile, PemFiles, Protection, Subject, Tls};
+use towpath_types::SettingError;
 
 /// Security settings. The default has no TLS and no authentication.
 #[derive(Debug, Clone, Default)]
@@ -108,7 +107,7 @@ impl TlsFlags {
 /// Fails for the first of these flags that is set.
 fn refuse(flags: &[(&str, bool)], problem: &str) -> Result<(), SettingError> {
     let set = flags.iter().find(|(_, is_set)| *is_set);
-    set.map_or(Ok(()), |(flag, _)| Err(SettingError::new(*flag, problem)))
+    set.map_or(Ok(()), |(flag, _)| Err(SettingError::new(flag, problem)))
 }
 
 impl Security {

@@ -13,7 +13,8 @@ use towpath_config::validation::OverridePolicy;
 use towpath_config::worker_config::{Listener, Membership, Scheme, WorkerConfig};
 use towpath_connect::ConfigMap;
 use towpath_connect::hosts::{ALLOWED_HOSTS, AllowedHosts};
-use towpath_transport::{Cors, Dialer, PasswordFile, Protection, SettingError, Tls};
+use towpath_transport::{Cors, Dialer, PasswordFile, Protection, Tls};
+use towpath_types::SettingError;
 
 use crate::WorkerSettings;
 

@@ -16,8 +16,7 @@ use towpath_connect::{ConfigMap, ConnectorError, Plugin};
 use towpath_kafka_api::KafkaClients;
 use towpath_plugin_catalog::PluginCatalog;
 use towpath_plugin_host::PluginWatch;
-use towpath_transport::SettingError;
-use towpath_types::Labels;
+use towpath_types::{Labels, SettingError};
 
 use crate::environment::{self, FromEnvironment, Role};
 use crate::providers;
@@ -207,8 +206,7 @@ impl WorkerSettings {
         let config = WorkerConfig::parse(file.config, kind, &plugins)?;
         limit_hosts(&config).map_err(WorkerConfigError::Keys)?;
         config.warn_of_ignored_keys(&plugins, expected_keys);
-        towpath_kafka::prepare_logins(config.file())
-            .map_err(|invalid| SettingError::new(invalid.key, invalid.message))?;
+        towpath_kafka::prepare_logins(config.file())?;
 
         let local_host = host_name();
         let worker_id = config.advertised_url(&local_host, None).worker_id(&local_host);

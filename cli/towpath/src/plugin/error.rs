@@ -60,7 +60,7 @@ pub(crate) enum InstallError {
     )]
     Permission(PathBuf),
     #[error("cannot set up TLS")]
-    Tls(#[from] towpath_transport::SettingError),
+    Tls(#[from] towpath_types::SettingError),
     #[error("cannot set up the HTTP client")]
     Client(#[source] reqwest::Error),
     #[error("cannot download {url}")]

@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
 use towpath_config::worker_config::Listener;
 use towpath_server::{Config, Group, ResolvedSettings, Storage};
-use towpath_transport::{Protection, SettingError};
+use towpath_transport::Protection;
+use towpath_types::SettingError;
 use towpath_worker::WorkerSettings;
 use tracing::{info, warn};
 

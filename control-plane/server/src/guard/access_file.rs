@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 use towpath_config_files::text;
-use towpath_transport::{PasswordFile, SettingError};
+use towpath_transport::PasswordFile;
+use towpath_types::SettingError;
 
 use super::cookie::{Cookies, SessionSettings};
 use super::oidc::{Oidc, OidcSettings};
@@ -106,7 +107,7 @@ impl Access {
     pub(super) fn of_owner(token_file: &Path) -> Result<Self, SettingError> {
         let text = text::read(token_file).map_err(|error| {
             SettingError::new(
-                token_file.display().to_string(),
+                &token_file.display().to_string(),
                 format!("cannot be read: {error}"),
             )
         })?;

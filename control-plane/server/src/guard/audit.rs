@@ -11,7 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use serde::Serialize;
 use towpath_rest::iso;
 use towpath_state::KeyChange;
-use towpath_transport::{Connection, SettingError};
+use towpath_transport::Connection;
+use towpath_types::SettingError;
 
 use super::limits::Bucket;
 use crate::clock::now_ms;

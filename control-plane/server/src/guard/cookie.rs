@@ -15,7 +15,8 @@ use http::{HeaderMap, HeaderName};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use towpath_transport::{Reloading, SettingError, random_bytes};
+use towpath_transport::{Reloading, random_bytes};
+use towpath_types::SettingError;
 
 use super::denial::Denial;
 use super::secrets::watch_secret_file;

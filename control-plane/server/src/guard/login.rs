@@ -8,7 +8,8 @@ use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use tokio::sync::Semaphore;
 use towpath_rest::COMMAND_LINE_USER;
-use towpath_transport::{BasicLogin, Reloading, SettingError, Subject, unix_seconds};
+use towpath_transport::{BasicLogin, Reloading, Subject, unix_seconds};
+use towpath_types::SettingError;
 
 use super::access_file::Access;
 use super::cookie::{Identity, PROOF};

@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use serde_json::Value;
-use towpath_transport::{SettingError, unix_seconds};
+use towpath_transport::unix_seconds;
+use towpath_types::SettingError;
 
 use self::key_set::KeySet;
 use self::sso::{Sso, SsoSettings, Tokens};

@@ -9,7 +9,8 @@ use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use ring::{digest, hmac, pbkdf2};
 use serde::Deserialize;
 use towpath_config_files::text;
-use towpath_transport::{Reloading, SettingError, random_bytes};
+use towpath_transport::{Reloading, random_bytes};
+use towpath_types::SettingError;
 
 const PASSWORD_PREFIX: &str = "pbkdf2-sha256:";
 const TOKEN_PREFIX: &str = "sha256:";

@@ -22,7 +22,7 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
-use towpath_connect::ConfigMap;
+use towpath_connect::{ConfigMap, SettingError};
 use towpath_kafka_api::Client;
 
 use crate::KerberosLogin;
@@ -153,19 +153,10 @@ impl fmt::Display for Warning {
     }
 }
 
-/// An invalid setting.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidSetting {
-    /// The key as the user wrote it, including its prefix.
-    pub key: String,
-    /// What is wrong and which values are valid.
-    pub message: String,
-}
-
 /// All invalid settings of one client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigError {
-    pub problems: Vec<InvalidSetting>,
+    pub problems: Vec<SettingError>,
 }
 
 impl fmt::Display for ConfigError {
@@ -173,7 +164,7 @@ impl fmt::Display for ConfigError {
         f.write_str("the settings of a Kafka client cannot be used: ")?;
         for (index, problem) in self.problems.iter().enumerate() {
             let separator = if index == 0 { "" } else { "; " };
-            write!(f, "{separator}`{}`: {}", problem.key, problem.message)?;
+            write!(f, "{separator}`{}`: {}", problem.key, problem.reason())?;
         }
         Ok(())
     }

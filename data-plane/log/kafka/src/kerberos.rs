@@ -5,10 +5,9 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use towpath_connect::SettingError;
 use towpath_key_stores::JavaOptions;
 use towpath_librdkafka::Gssapi;
-
-use crate::config::InvalidSetting;
 
 /// The interval between attempts while there is no valid ticket.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,16 +47,14 @@ pub(crate) fn active_credentials() -> Option<&'static Credentials> {
 
 impl KerberosLogin {
     /// Gets the first ticket and starts renewing it, unless the process has already logged in. Blocks on the KDC.
-    pub(crate) fn start(self) -> Result<(), InvalidSetting> {
+    pub(crate) fn start(self) -> Result<(), SettingError> {
         if ACTIVE.get().is_some() {
             return Ok(());
         }
 
         let key = self.key.clone();
-        let invalid = |cause: String| InvalidSetting {
-            key: key.clone(),
-            message: format!("has a Kerberos login that failed: {cause}"),
-        };
+        let invalid =
+            |cause: String| SettingError::new(&key, format!("has a Kerberos login that failed: {cause}"));
         let gssapi = Gssapi::load(&self.environment().map_err(invalid)?).ok_or_else(|| {
             invalid(
                 "Cyrus SASL's GSSAPI plugin for MIT Kerberos is missing; install `libsasl2-modules-gssapi-mit` or \

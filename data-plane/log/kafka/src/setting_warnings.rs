@@ -55,7 +55,7 @@ pub(crate) fn find(worker: &ConfigMap, settings: ClientSettings<'_>) -> Vec<Conf
             let problems = error.problems.into_iter();
             let message = |text| format!("{text}; the client cannot be created until this is fixed");
             problems
-                .map(|problem| ConfigWarning::new(problem.key, message(problem.message)))
+                .map(|problem| ConfigWarning::new(&problem.key, message(problem.reason())))
                 .collect()
         }
     };

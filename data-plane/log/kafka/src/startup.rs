@@ -1,11 +1,11 @@
 //! Checks the logins of a worker configuration at startup, so that a worker that cannot log in never takes tasks.
 
-use towpath_connect::ConfigMap;
+use towpath_connect::{ConfigMap, ErrorCode, SettingError};
 use towpath_kafka_api::Client;
 use towpath_key_stores::JavaOptions;
 
 use crate::clients::own_settings;
-use crate::config::{self, InvalidSetting, Layer};
+use crate::config::{self, Layer};
 
 /// The prefixes of login settings' names, after the client's prefix. `-D` is an option in `KAFKA_OPTS`.
 const LOGIN_KEYS: [&str; 4] = ["security.", "sasl.", "ssl.", "-D"];
@@ -15,7 +15,7 @@ const LOGIN_KEYS: [&str; 4] = ["security.", "sasl.", "ssl.", "-D"];
 ///
 /// # Errors
 /// The first setting that makes a login impossible.
-pub fn prepare_logins(worker: &ConfigMap) -> Result<(), InvalidSetting> {
+pub fn prepare_logins(worker: &ConfigMap) -> Result<(), SettingError> {
     let options = JavaOptions::from_env();
     if let Some(path) = options.property("javax.net.ssl.trustStore")
         && options.ssl_setting("ssl.truststore.location").is_none()
@@ -53,7 +53,7 @@ fn is_login_key(key: &str) -> bool {
     LOGIN_KEYS.iter().any(|start| key.starts_with(start))
 }
 
-fn first_fatal(problems: Vec<InvalidSetting>, worker: &ConfigMap, prefix: &str) -> Option<InvalidSetting> {
+fn first_fatal(problems: Vec<SettingError>, worker: &ConfigMap, prefix: &str) -> Option<SettingError> {
     let is_set = |key: &str| worker.get(key).is_some_and(|text| !text.trim().is_empty());
     // A worker may leave the credentials to each connector's overrides. Only the admin client, which the worker itself
     // connects with, must be complete.
@@ -71,7 +71,7 @@ fn first_fatal(problems: Vec<InvalidSetting>, worker: &ConfigMap, prefix: &str) 
             "sasl.oauthbearer."
         });
         let lacks_credentials = name == config::JAAS_OPTION
-            || (name == "sasl.jaas.config" && problem.message.starts_with("must have the option"))
+            || problem.code == Some(ErrorCode::MissingCredentials)
             || (name == "ssl.keystore.location" && has_no_password)
             || (may_be_unset && !is_set(&format!("{prefix}{name}")));
 
@@ -99,7 +99,7 @@ mod tests {
             worker.insert(format!("{prefix}{key}"), *value);
         }
         let error = prepare_logins(&worker).err()?;
-        Some(format!("{} {}", error.key, error.message))
+        Some(format!("{} {}", error.key, error.reason()))
     }
 
     #[test]
@@ -133,6 +133,20 @@ mod tests {
                 refusal.starts_with(&format!("{prefix}sasl.jaas.config must be set")),
                 "{refusal}"
             );
+        }
+    }
+
+    #[test]
+    fn credentials_of_a_token_login_are_optional_at_startup_only_for_task_clients() {
+        let strimzi = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
+        for login in [
+            ("sasl.oauthbearer.token.endpoint.url", "https://localhost/token"),
+            ("sasl.login.callback.handler.class", strimzi),
+        ] {
+            let jaas = ("sasl.jaas.config", "OAuthBearerLoginModule required;");
+            let settings = [("sasl.mechanism", "OAUTHBEARER"), jaas, login];
+            assert_eq!(refusal("producer.", &settings), None);
+            assert!(refusal("", &settings).unwrap().starts_with("sasl.jaas.config "));
         }
     }
 

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
+use towpath_connect::SettingError;
 use towpath_key_stores::private_key;
 
-use crate::options::{Finding, Options};
+use crate::options::Options;
 use crate::{LoginError, jwt, read_file, read_text};
 
 pub(crate) const KEY_FILE: &str = "sasl.oauthbearer.assertion.private.key.file";
@@ -25,14 +26,14 @@ pub(crate) struct Assertion {
 }
 
 impl Assertion {
-    pub(crate) fn read(options: &Options<'_>) -> Result<Self, Finding> {
+    pub(crate) fn read(options: &Options<'_>) -> Result<Self, SettingError> {
         let algorithm = options.setting(ALGORITHM).unwrap_or("RS256").to_ascii_uppercase();
         if !["RS256", "ES256"].contains(&algorithm.as_str()) {
-            return Err(Finding::new(ALGORITHM, "must be `RS256` or `ES256`"));
+            return Err(SettingError::new(ALGORITHM, "must be `RS256` or `ES256`"));
         }
 
         let missing = || {
-            Finding::new(
+            SettingError::new(
                 KEY_FILE,
                 "must be set, unless `sasl.oauthbearer.assertion.file` is",
             )

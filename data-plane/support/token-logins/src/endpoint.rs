@@ -7,11 +7,12 @@ use reqwest::Url;
 use reqwest::header::{ACCEPT, AUTHORIZATION};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use towpath_connect::SettingError;
 use towpath_http_client::oauth::TokenError;
 use towpath_http_client::{Credentials, Proxy, Tls, Verification};
 
 use crate::assertion::Assertion;
-use crate::options::{Finding, Options};
+use crate::options::{Options, invalid_option};
 use crate::{LoginError, Token, jwt, read_text, requests};
 
 pub(crate) const JWT_BEARER_GRANT: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
@@ -117,7 +118,7 @@ impl Endpoint {
         options: &mut Options<'_>,
         prefix: &str,
         tls_option: fn(&mut Options<'_>, &str) -> Option<String>,
-    ) -> Result<Self, Finding> {
+    ) -> Result<Self, SettingError> {
         let given = |name: &str| Some((name.to_owned(), tls_option(options, &format!("{prefix}{name}"))?));
         let endpoint = Self {
             url: url.to_string(),
@@ -131,7 +132,7 @@ impl Endpoint {
         };
         match endpoint.tls() {
             Ok(_) => Ok(endpoint),
-            Err((name, rest)) => Err(Finding::option(&format!("{prefix}{name}"), &rest)),
+            Err(error) => Err(invalid_option(&format!("{prefix}{}", error.key), &error.reason())),
         }
     }
 
@@ -140,8 +141,8 @@ impl Endpoint {
         self.form.push((name.to_owned(), value));
     }
 
-    /// Loads the stores. The error holds an option's name and the message that follows the name.
-    fn tls(&self) -> Result<Tls, (String, String)> {
+    /// Loads the stores.
+    fn tls(&self) -> Result<Tls, SettingError> {
         let verification = match self.tls.get(HOST_NAME_CHECK) {
             Some(algorithm) if algorithm.is_empty() => Verification::WithoutHostName,
             _ => Verification::Full,
@@ -152,10 +153,7 @@ impl Endpoint {
                 .map(String::as_str)
                 .filter(|value| !value.is_empty())
         };
-        Tls::read("", get, verification).map_err(|error| {
-            let rest = error.to_string().replacen(&format!("`{}` ", error.key), "", 1);
-            (error.key, rest)
-        })
+        Tls::read("", get, verification)
     }
 
     pub(crate) async fn fetch(&self) -> Result<Token, LoginError> {
@@ -164,7 +162,7 @@ impl Endpoint {
         // probably being rotated.
         let tls = self
             .tls()
-            .map_err(|(name, rest)| LoginError::transient(format!("the option `{name}` {rest}")))?;
+            .map_err(|error| LoginError::transient(format!("the option {error}")))?;
         let client = requests::client(
             &tls,
             &Proxy::Environment,

@@ -9,13 +9,14 @@ use std::path::PathBuf;
 use reqsign_core::Context;
 use reqwest::Url;
 use serde_json::{Value as Json, json};
+use towpath_connect::SettingError;
 use towpath_http_client::oauth::TokenError;
 use towpath_key_stores::private_key;
 
 use self::federation::Subject;
 use self::impersonation::Impersonation;
 use crate::endpoint::{JWT_BEARER_GRANT, http_url};
-use crate::options::{Finding, HANDLER, Options};
+use crate::options::{HANDLER, Options};
 use crate::{LoginError, Source, Token, jwt, read_text, requests};
 
 const FILE_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
@@ -41,10 +42,10 @@ enum Credentials {
 }
 
 /// Checks that the worker has credentials of a supported type.
-pub(crate) fn read(options: &Options<'_>) -> Result<Source, Finding> {
+pub(crate) fn read(options: &Options<'_>) -> Result<Source, SettingError> {
     match Account::find(&options.environment) {
         Ok(_) => Ok(Source::Google),
-        Err(error) => Err(Finding::new(
+        Err(error) => Err(SettingError::new(
             HANDLER,
             format!("needs Google credentials: {error}"),
         )),

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use reqwest::Url;
+use towpath_connect::SettingError;
 use url::form_urlencoded;
 
 use crate::Source;
 use crate::assertion::{Assertion, KEY_FILE};
 use crate::endpoint::{Endpoint, JWT_ASSERTION_TYPE, JWT_BEARER_GRANT, Lifetime, Stored, Value, http_url};
-use crate::options::{Finding, HANDLER, JAAS, Options, readable};
+use crate::options::{HANDLER, Options, missing_credentials, readable};
 
 pub(crate) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
@@ -28,7 +29,7 @@ const RETRIEVERS: [&str; 4] = [
 
 /// Reads a login's token source. An unknown handler or retriever class is replaced by Kafka's own, with a warning, if
 /// the settings are sufficient for Kafka's class.
-pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
+pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, SettingError> {
     let source = source(options);
     let retrievers = format!("one of `{}`", RETRIEVERS.join("`, `"));
     for (key, known, choices) in [
@@ -40,26 +41,32 @@ pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
         };
         let unknown = format!("names `{class}`, a Java class that is not built in");
         if source.is_err() {
-            return Err(Finding::new(key, format!("{unknown}: use {choices}")));
+            return Err(SettingError::new(key, format!("{unknown}: use {choices}")));
         }
-        options.warn(Finding::new(key, format!("{unknown}: tokens come from `{URL}`")));
+        options.warn(SettingError::new(
+            key,
+            format!("{unknown}: tokens come from `{URL}`"),
+        ));
     }
     source
 }
 
-fn source(options: &mut Options<'_>) -> Result<Source, Finding> {
+fn source(options: &mut Options<'_>) -> Result<Source, SettingError> {
     let url = options
         .listed(URL, ALLOWED_URLS)?
-        .ok_or_else(|| Finding::new(URL, "must be set for `sasl.mechanism=OAUTHBEARER`"))?;
+        .ok_or_else(|| SettingError::new(URL, "must be set for `sasl.mechanism=OAUTHBEARER`"))?;
     match http_url(url) {
         Some(url) => read_endpoint(options, &url),
         None => token_file(url),
     }
 }
 
-pub(crate) fn read_endpoint(options: &mut Options<'_>, url: &Url) -> Result<Source, Finding> {
+pub(crate) fn read_endpoint(options: &mut Options<'_>, url: &Url) -> Result<Source, SettingError> {
     if options.class(RETRIEVER) == Some("FileJwtRetriever") {
-        return Err(Finding::new(URL, "must be a `file:` URL for `FileJwtRetriever`"));
+        return Err(SettingError::new(
+            URL,
+            "must be a `file:` URL for `FileJwtRetriever`",
+        ));
     }
 
     let mut endpoint = Endpoint::new(url, options, "", |options, name| {
@@ -101,12 +108,12 @@ fn client_secret(
     options: &mut Options<'_>,
     mut endpoint: Endpoint,
     scope: Option<String>,
-) -> Result<Source, Finding> {
+) -> Result<Source, SettingError> {
     let id = setting_or_option(options, CLIENT_ID, "clientId");
     let secret = setting_or_option(options, CLIENT_SECRET, "clientSecret");
     let (id, secret) = id
         .zip(secret)
-        .ok_or_else(|| Finding::new(JAAS, "must have the options `clientId` and `clientSecret`"))?;
+        .ok_or_else(|| missing_credentials("options `clientId` and `clientSecret`"))?;
 
     let is_encoded = options.flag("sasl.oauthbearer.header.urlencode")?;
     let encode = |text: String| {
@@ -128,18 +135,18 @@ fn client_secret(
     Ok(Source::Endpoint(endpoint))
 }
 
-fn token_file(url: &str) -> Result<Source, Finding> {
+fn token_file(url: &str) -> Result<Source, SettingError> {
     let url = Url::parse(url).ok().filter(|url| url.scheme() == "file");
     let path = url.and_then(|url| url.to_file_path().ok());
-    let path = path.ok_or_else(|| Finding::new(URL, "must be an `https:`, `http:` or `file:` URL"))?;
-    let path = readable(&path.to_string_lossy()).map_err(|rest| Finding::new(URL, rest))?;
+    let path = path.ok_or_else(|| SettingError::new(URL, "must be an `https:`, `http:` or `file:` URL"))?;
+    let path = readable(&path.to_string_lossy()).map_err(|rest| SettingError::new(URL, rest))?;
     Ok(Source::Stored(Stored {
         token: Value::JwtFile(path),
         lifetime: Lifetime::default(),
     }))
 }
 
-fn assertion(options: &Options<'_>) -> Result<Value, Finding> {
+fn assertion(options: &Options<'_>) -> Result<Value, SettingError> {
     match options.file(ASSERTION_FILE)? {
         Some(path) => Ok(Value::File(path)),
         None => Assertion::read(options).map(Value::Signed),

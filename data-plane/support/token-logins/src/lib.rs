@@ -26,11 +26,10 @@ use std::sync::Arc;
 use reqsign_core::{Context, OsEnv};
 use serde::{Deserialize, Serialize};
 use towpath_config_files::text;
-use towpath_connect::{Password, hosts};
+use towpath_connect::{Password, SettingError, hosts};
 use towpath_key_stores::Login;
 
 pub use cache::{Subscription, Tokens};
-pub use options::Finding;
 
 use options::{HANDLER, JAAS, Options};
 
@@ -82,7 +81,7 @@ impl TokenLogin {
     pub fn read<'a>(
         get: &dyn Fn(&str) -> Option<&'a str>,
         jaas: &Login,
-    ) -> Result<(Self, Vec<Finding>), Finding> {
+    ) -> Result<(Self, Vec<SettingError>), SettingError> {
         Self::from_options(Options::new(
             &|key| get(key),
             jaas,
@@ -94,7 +93,7 @@ impl TokenLogin {
     ///
     /// # Errors
     /// If the entry lacks the client's ID or secret, or has an invalid option.
-    pub fn client_credentials(url: &reqwest::Url, jaas: &Login) -> Result<Self, Finding> {
+    pub fn client_credentials(url: &reqwest::Url, jaas: &Login) -> Result<Self, SettingError> {
         let source = kafka::read_endpoint(&mut Options::new(&|_| None, jaas, Context::new()), url)?;
         let extensions = Vec::new();
         Ok(Self { source, extensions })
@@ -111,7 +110,7 @@ impl TokenLogin {
         Ok(source.map(|source| Self { source, extensions }))
     }
 
-    fn from_options(mut options: Options<'_>) -> Result<(Self, Vec<Finding>), Finding> {
+    fn from_options(mut options: Options<'_>) -> Result<(Self, Vec<SettingError>), SettingError> {
         let mechanism = options.setting("sasl.mechanism").unwrap_or_default();
         let (source, extensions) = if mechanism.eq_ignore_ascii_case(AWS_MSK_IAM) {
             options.require_module("IAMLoginModule", AWS_MSK_IAM)?;
@@ -230,14 +229,14 @@ impl LoginError {
 pub fn check_overridden_endpoints<'a>(
     get_override: &dyn Fn(&str) -> Option<&'a str>,
     jaas: &'a Login,
-) -> Result<(), Finding> {
+) -> Result<(), SettingError> {
     for (key, url) in [
         (kafka::URL, get_override(kafka::URL)),
         (JAAS, get_override(JAAS).and(jaas.option(strimzi::URL))),
     ] {
         if let Some(url) = url.and_then(endpoint::http_url) {
             hosts::check(url.host_str(), url.port_or_known_default())
-                .map_err(|error| Finding::new(key, error.to_string()))?;
+                .map_err(|error| SettingError::new(key, error))?;
         }
     }
     Ok(())

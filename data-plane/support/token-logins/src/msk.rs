@@ -7,9 +7,10 @@ use reqsign_core::Context;
 use reqsign_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use towpath_aws_credentials::DefaultChain;
+use towpath_connect::SettingError;
 
 use crate::aws::lookup::{Lookup, Role};
-use crate::options::{Finding, Options};
+use crate::options::{Options, invalid_option};
 use crate::{LoginError, Source, Token};
 
 pub(crate) use crate::aws::lookup::region_in;
@@ -36,11 +37,11 @@ pub(crate) enum Identity {
     DefaultChain,
 }
 
-pub(crate) fn read(options: &mut Options<'_>, prefers_broker_region: bool) -> Result<Source, Finding> {
+pub(crate) fn read(options: &mut Options<'_>, prefers_broker_region: bool) -> Result<Source, SettingError> {
     const FIPS: &str = "awsShouldUseFips";
     if options.option(FIPS).as_deref() == Some("true") {
         let rest = "is not supported: remove it, and set `AWS_ENDPOINT_URL_STS` to the FIPS endpoint";
-        return Err(Finding::option(FIPS, rest));
+        return Err(invalid_option(FIPS, rest));
     }
 
     let profile = options.option("awsProfileName");
@@ -63,7 +64,7 @@ pub(crate) fn read(options: &mut Options<'_>, prefers_broker_region: bool) -> Re
 
     if profile.is_some() && role.is_some() {
         let rest = "is used only if the profile of `awsProfileName` has no credentials";
-        options.warn(Finding::option("awsRoleArn", rest));
+        options.warn(invalid_option("awsRoleArn", rest));
     }
     Ok(Source::Msk(Msk {
         profile,

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use towpath_connect::SettingError;
+
 use crate::Source;
 use crate::endpoint::{Endpoint, JWT_ASSERTION_TYPE, Lifetime, Stored, Value, http_url};
-use crate::options::{Finding, JAAS, Options, readable};
+use crate::options::{Options, invalid_option, missing_credentials, readable};
 
 pub(crate) const URL: &str = "oauth.token.endpoint.uri";
 
-pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
+pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, SettingError> {
     let lifetime = Lifetime {
         is_opaque: flag(options, "oauth.access.token.is.jwt")? == Some(false)
             || flag(options, "oauth.tokens.not.jwt")? == Some(true),
@@ -20,7 +22,7 @@ pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
     }
 
     let url = value(options, URL).ok_or_else(|| missing(&format!("`{URL}` or `oauth.access.token`")))?;
-    let url = http_url(&url).ok_or_else(|| Finding::option(URL, "must be an `https:` or `http:` URL"))?;
+    let url = http_url(&url).ok_or_else(|| invalid_option(URL, "must be an `https:` or `http:` URL"))?;
     let mut endpoint = Endpoint::new(&url, options, "oauth.", value_or_empty)?;
     endpoint.lifetime = lifetime;
     endpoint.accepts_json = flag(options, "oauth.include.accept.header")?.unwrap_or(true);
@@ -43,7 +45,7 @@ pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
 }
 
 /// Chooses the grant in Strimzi's order: refresh token, password, client secret, client assertion.
-fn grant(options: &mut Options<'_>, endpoint: &mut Endpoint) -> Result<(), Finding> {
+fn grant(options: &mut Options<'_>, endpoint: &mut Endpoint) -> Result<(), SettingError> {
     const PASSWORD: &str = "oauth.password.grant.password";
     let id = value(options, "oauth.client.id").ok_or_else(|| missing("`oauth.client.id`"))?;
     endpoint.basic = value(options, "oauth.client.secret").map(|secret| (id.clone(), secret));
@@ -77,8 +79,8 @@ fn grant(options: &mut Options<'_>, endpoint: &mut Endpoint) -> Result<(), Findi
     Ok(())
 }
 
-fn missing(names: &str) -> Finding {
-    Finding::new(JAAS, format!("must have the option {names}"))
+fn missing(names: &str) -> SettingError {
+    missing_credentials(&format!("option {names}"))
 }
 
 /// Returns an option's value, even if it is empty. As in Strimzi, an environment variable such as `OAUTH_CLIENT_ID` or
@@ -97,16 +99,16 @@ fn value(options: &mut Options<'_>, name: &str) -> Option<String> {
 }
 
 /// Returns the file that `{name}.location` names, or else the option `name`.
-fn text_or_file(options: &mut Options<'_>, name: &str) -> Result<Option<Value>, Finding> {
+fn text_or_file(options: &mut Options<'_>, name: &str) -> Result<Option<Value>, SettingError> {
     let location = format!("{name}.location");
     let Some(path) = value(options, &location) else {
         return Ok(value(options, name).map(Value::Text));
     };
-    let path = readable(&path).map_err(|rest| Finding::option(&location, &rest))?;
+    let path = readable(&path).map_err(|rest| invalid_option(&location, &rest))?;
     Ok(Some(Value::File(path)))
 }
 
-fn flag(options: &mut Options<'_>, name: &str) -> Result<Option<bool>, Finding> {
+fn flag(options: &mut Options<'_>, name: &str) -> Result<Option<bool>, SettingError> {
     match value(options, name)
         .map(|value| value.to_ascii_lowercase())
         .as_deref()
@@ -114,13 +116,13 @@ fn flag(options: &mut Options<'_>, name: &str) -> Result<Option<bool>, Finding> 
         None => Ok(None),
         Some("true" | "yes" | "y" | "1") => Ok(Some(true)),
         Some("false" | "no" | "n" | "0") => Ok(Some(false)),
-        Some(_) => Err(Finding::option(name, "must be `true` or `false`")),
+        Some(_) => Err(invalid_option(name, "must be `true` or `false`")),
     }
 }
 
 /// Parses an option as a number of seconds. A number that is not positive counts as unset.
-fn seconds(options: &mut Options<'_>, name: &str) -> Result<Option<u32>, Finding> {
+fn seconds(options: &mut Options<'_>, name: &str) -> Result<Option<u32>, SettingError> {
     let number = value(options, name).map(|value| value.parse::<i32>()).transpose();
-    let number = number.map_err(|_| Finding::option(name, "must be a number of seconds"))?;
+    let number = number.map_err(|_| invalid_option(name, "must be a number of seconds"))?;
     Ok(number.filter(|number| *number > 0).map(i32::unsigned_abs))
 }

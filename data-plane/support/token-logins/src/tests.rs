@@ -11,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqsign_core::StaticEnv;
 use serde_json::{Value as Json, json};
+use towpath_connect::SettingError;
 use towpath_testkit::http::{Mock as Server, Request, Response, reply};
 
 use super::*;
@@ -82,7 +83,7 @@ impl Mock {
         options: &str,
         settings: Pairs<'_>,
         variables: Pairs<'_>,
-    ) -> Result<(TokenLogin, Vec<Finding>), Finding> {
+    ) -> Result<(TokenLogin, Vec<SettingError>), SettingError> {
         let is_iam = settings.contains(&("sasl.mechanism", AWS_MSK_IAM));
         let module = if is_iam {
             "IAMLoginModule"

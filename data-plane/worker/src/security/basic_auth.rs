@@ -6,7 +6,8 @@ use std::path::Path;
 use towpath_config_files::text;
 use towpath_connect::ConfigMap;
 use towpath_key_stores::{JavaOptions, Login};
-use towpath_transport::{PasswordFile, SettingError};
+use towpath_transport::PasswordFile;
+use towpath_types::SettingError;
 
 const EXTENSIONS: &str = "rest.extension.classes";
 const PASSWORD_FILE: &str = "rest.extension.basic.auth.file";

@@ -7,7 +7,8 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 use towpath_connect::ConfigMap;
 use towpath_key_stores::{Passwords, client_identity, identity, trusted_authorities};
-use towpath_transport::{ClientAuth, PemFile, SettingError, Tls, TlsSettings};
+use towpath_transport::{ClientAuth, PemFile, Tls, TlsSettings};
+use towpath_types::SettingError;
 
 const LISTENERS: &str = "listeners.https.";
 const CONTROL_PLANE: &str = "control.plane.";
@@ -183,6 +184,6 @@ impl SslKeys {
     }
 
     fn error(&self, key: &str, problem: impl Into<String>) -> SettingError {
-        SettingError::new(format!("{}{key}", self.prefix), problem)
+        SettingError::new(&format!("{}{key}", self.prefix), problem.into())
     }
 }

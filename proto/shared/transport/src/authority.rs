@@ -9,10 +9,11 @@ use rcgen::{
 };
 use ring::{hkdf, hmac};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use towpath_types::SettingError;
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
 use crate::subject::common_name;
-use crate::{ClientAuth, PemFile, SettingError, Subject, Tls, TlsSettings, random_bytes, unix_seconds};
+use crate::{ClientAuth, PemFile, Subject, Tls, TlsSettings, random_bytes, unix_seconds};
 
 const NAME_PREFIX: &str = "Towpath CA ";
 /// The validity period of the authority's certificate and of in-process certificates: ten years.

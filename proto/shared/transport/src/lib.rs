@@ -19,7 +19,7 @@ pub use cors::Cors;
 pub use dial::{Dialer, MemoryNetwork, is_not_grpc};
 pub use join_token::{JoinToken, JoinTokenError};
 pub use passwords::{BasicLogin, PasswordFile};
-pub use reload::{Reloading, SettingError};
+pub use reload::Reloading;
 pub use route::{DIRECT_ROUTE, ROUTE_HEADER, Route};
 pub use serve::{Connection, Protection, Server};
 pub use subject::Subject;

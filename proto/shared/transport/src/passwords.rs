@@ -10,8 +10,9 @@ use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use ring::hmac;
 use towpath_config_files::{properties, text};
+use towpath_types::SettingError;
 
-use crate::{Reloading, SettingError, random_bytes};
+use crate::{Reloading, random_bytes};
 
 #[derive(Clone)]
 pub struct BasicLogin {

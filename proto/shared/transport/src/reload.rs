@@ -6,26 +6,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use towpath_types::SettingError;
+
 /// The minimum time between checks of the files. They are checked only when the value is used.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// An invalid security setting.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("`{setting}` {problem}")]
-pub struct SettingError {
-    setting: String,
-    problem: String,
-}
-
-impl SettingError {
-    /// Creates the error. `problem` continues a sentence that starts with the name of the setting.
-    pub fn new(setting: impl Into<String>, problem: impl Into<String>) -> Self {
-        Self {
-            setting: setting.into(),
-            problem: problem.into(),
-        }
-    }
-}
 
 /// A file's inode, length and change time. `None` for a missing file.
 type Stamp = Option<(u64, u64, i64, i64)>;

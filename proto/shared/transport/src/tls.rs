@@ -14,9 +14,10 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use towpath_config_files::text;
+use towpath_types::SettingError;
 use x509_parser::extensions::GeneralName;
 
-use crate::{Reloading, SettingError, Subject};
+use crate::{Reloading, Subject};
 
 /// Whether a server asks its clients for a certificate. A certificate that is presented must be valid.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

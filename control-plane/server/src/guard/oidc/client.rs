@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
-use towpath_transport::{ClientAuth, PemFile, PemFiles, SettingError};
-use towpath_types::Chain;
+use towpath_transport::{ClientAuth, PemFile, PemFiles};
+use towpath_types::{Chain, SettingError};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE_BYTES: usize = 1024 * 1024;

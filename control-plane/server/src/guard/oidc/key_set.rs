@@ -10,8 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use towpath_transport::SettingError;
-use towpath_types::Chain;
+use towpath_types::{Chain, SettingError};
 
 use super::client::{self, is_https, is_local_http};
 use crate::guard::denial::Denial;

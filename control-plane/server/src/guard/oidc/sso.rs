@@ -17,8 +17,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
-use towpath_transport::{Reloading, SettingError, random_bytes};
-use towpath_types::Chain;
+use towpath_transport::{Reloading, random_bytes};
+use towpath_types::{Chain, SettingError};
 
 use super::discovery::{Discovery, Endpoints};
 use super::{OneOrMore, client, texts};

@@ -70,8 +70,7 @@ impl KafkaLogin {
             return Ok(None);
         }
 
-        let login = TokenLogin::client_credentials(url, jaas)
-            .map_err(|error| ConnectorError::config(format!("`{}` {}", error.key, error.message)))?;
+        let login = TokenLogin::client_credentials(url, jaas)?;
         Ok(Some(Self {
             login: Box::new(login),
             tokens: OnceLock::new(),

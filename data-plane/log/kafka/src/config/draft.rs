@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use towpath_connect::SettingError;
 use towpath_kafka_api::Client;
 
-use super::{ConfigError, InvalidSetting, Layer, LocalSettings, Settings, Translated, Warning};
+use super::{ConfigError, Layer, LocalSettings, Settings, Translated, Warning};
 
 /// The keys that can supply the key store, and those for the trust store. A layer that sets one key of a group discards
 /// the earlier layers' keys in that group.
@@ -44,7 +45,7 @@ pub(super) struct Draft<'a> {
     pub(super) settings: Settings,
     pub(super) local: LocalSettings,
     warnings: Vec<Warning>,
-    problems: Vec<InvalidSetting>,
+    problems: Vec<SettingError>,
 }
 
 impl<'a> Draft<'a> {
@@ -149,9 +150,13 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn problem(&mut self, key: &str, message: impl Into<String>) {
-        let key = self.full(key);
-        let message = message.into();
-        self.problems.push(InvalidSetting { key, message });
+        self.reject(SettingError::new(key, message.into()));
+    }
+
+    /// Records an error whose key has no prefix yet.
+    pub(super) fn reject(&mut self, mut error: SettingError) {
+        error.key = self.full(&error.key);
+        self.problems.push(error);
     }
 
     pub(super) fn finish(self) -> Result<Translated, ConfigError> {

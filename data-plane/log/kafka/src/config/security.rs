@@ -2,6 +2,7 @@
 
 mod tokens;
 
+use towpath_connect::{ErrorCode, SettingError};
 use towpath_key_stores::{
     Identity, KeyStoreError, Login, Passwords, certificates_to_pem, identity, key_to_pem, trusted,
 };
@@ -172,6 +173,9 @@ fn username_and_password(draft: &mut Draft<'_>, login: Option<&Login>) {
             draft.set("sasl.username", username);
             draft.set("sasl.password", password);
         }
-        _ => draft.problem(KEY, "must have the options `username` and `password`"),
+        _ => {
+            let error = SettingError::new(KEY, "must have the options `username` and `password`");
+            draft.reject(error.with_code(ErrorCode::MissingCredentials));
+        }
     }
 }

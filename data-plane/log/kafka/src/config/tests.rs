@@ -40,7 +40,7 @@ fn problems(client: Client, settings: &[(&str, &str)]) -> Vec<String> {
     error
         .problems
         .into_iter()
-        .map(|problem| format!("{}: {}", problem.key, problem.message))
+        .map(|problem| format!("{}: {}", problem.key, problem.reason()))
         .collect()
 }
 

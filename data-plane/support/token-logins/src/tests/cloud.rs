@@ -201,7 +201,7 @@ fn unsupported_google_credentials_are_named_in_the_error() {
     ] {
         let error = mock.read("", GOOGLE, &[variable]).unwrap_err();
         assert!(
-            error.key == HANDLER && error.message.contains(expected),
+            error.key == HANDLER && error.reason().contains(expected),
             "{error:?}"
         );
     }

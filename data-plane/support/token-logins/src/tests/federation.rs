@@ -158,7 +158,7 @@ async fn federated_login_errors_name_the_step_without_secrets() {
     assert!(
         mock.read("", GOOGLE, VARIABLES)
             .unwrap_err()
-            .message
+            .reason()
             .contains("executables")
     );
 }

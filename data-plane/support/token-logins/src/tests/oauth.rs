@@ -177,14 +177,14 @@ fn unsupported_login_settings_are_reported_by_name() {
 
     for (options, settings, expected) in cases {
         let error = mock.read(options, settings, &[]).unwrap_err();
-        assert!(error.message.contains(expected), "{error:?}");
+        assert!(error.reason().contains(expected), "{error:?}");
     }
 
     let options = format!("{CLIENT} extension_pool=p ssl.protocol=hunter2");
     let (login, warnings) = mock.read(&options, &[URL], &[]).unwrap();
     assert_eq!(login.extensions(), [("pool".to_owned(), "p".to_owned())]);
     let ignored = "has options that this login ignores: `ssl.protocol`";
-    assert_eq!(warnings, [Finding::new("sasl.jaas.config", ignored)]);
+    assert_eq!(warnings, [SettingError::new("sasl.jaas.config", ignored)]);
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn kafka_url_and_file_allowlists_are_enforced_if_set() {
     for (list, settings, refused) in cases {
         let option = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.{list}");
         let login = mock.read(CLIENT, settings, &[("KAFKA_OPTS", &option)]);
-        assert_eq!(login.err().map(|error| error.key), refused, "{list}");
+        assert_eq!(login.err().map(|error| error.key).as_deref(), refused, "{list}");
     }
 }
 

@@ -31,10 +31,10 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
             // client instead.
             draft.set("enable_sasl_queue", "true");
             for warning in warnings {
-                draft.warn(warning.key, warning.message);
+                draft.warn(&warning.key, warning.reason());
             }
         }
-        Err(error) => draft.problem(error.key, error.message),
+        Err(error) => draft.reject(error),
     }
 }
 
