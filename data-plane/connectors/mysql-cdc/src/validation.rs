@@ -32,10 +32,10 @@ pub(crate) async fn validate(
             let validation = Validation::new(&settings, config, format_checks(&settings));
             let server = Box::pin(validation.check(Purpose::Validation, &mut findings));
             if let ((), Err(error)) = tokio::join!(server, history::check_brokers(&settings.history)) {
-                findings.error(&error.key, error.message);
+                findings.error(&error.key, error.to_string());
             }
         }
-        Err(error) => findings.error(&error.key, error.message),
+        Err(error) => findings.error(&error.key, error.to_string()),
     }
     findings.report(results, recommended)
 }

@@ -58,10 +58,7 @@ async fn check(
     settings: &Settings,
     warnings: &mut Vec<ConfigWarning>,
 ) -> Result<(), SettingError> {
-    let unusable = |error: ConnectorError| SettingError {
-        key: URL.to_owned(),
-        message: Chain(&error).to_string(),
-    };
+    let unusable = |error: ConnectorError| SettingError::sentence(URL, Chain(&error));
     if settings.replaces.is_some() {
         return Err(SettingError::new(
             REPLACES,

@@ -122,20 +122,22 @@ impl Field {
     }
 
     pub(super) fn problem(&self, error: ValueError) -> Problem {
-        let message = match error {
-            ValueError::NoPlaceholder if self.is_generated() => {
-                "the binlog omits this generated column; set `binlog_row_image` to FULL in the server and in every \
-                 session, or exclude the column"
-                    .to_owned()
-            }
-            ValueError::NoPlaceholder => {
-                "the binlog omits its value; set `binlog_row_image` to FULL in the server and in every session".to_owned()
-            }
-            _ => error.to_string(),
+        let (reason, fix) = match error {
+            ValueError::NoPlaceholder if self.is_generated() => (
+                "the binlog omits this generated column",
+                "set `binlog_row_image` to FULL in the server and in every session, or exclude the column",
+            ),
+            ValueError::NoPlaceholder => (
+                "the binlog omits its value",
+                "set `binlog_row_image` to FULL in the server and in every session",
+            ),
+            _ => (
+                error.reason(),
+                error
+                    .fix()
+                    .unwrap_or("add the column to the source's `column.exclude.list`"),
+            ),
         };
-        let (reason, fix) = message
-            .split_once("; ")
-            .unwrap_or((&message, "add the column to the source's `column.exclude.list`"));
         Problem::new(format!("column \"{}\" cannot be read: {reason}", self.name), fix)
     }
 }
