@@ -13,13 +13,12 @@ use towpath_sql_client::table::TableId;
 use super::binding::{bind, check_types};
 use super::ddl::Ddl;
 use super::evolution::{self, Alteration, KeyMatch};
-use super::key_mark;
 use super::layout::{Field, Layout};
-use super::locks;
 use super::naming::COLUMN_ADVICE;
 use super::prefetch::Prefetched;
 use super::settings::SinkSettings;
 use super::store::{Fallback, Store, TableFacts, Target, UniqueKey};
+use super::{key_mark, locks};
 
 /// The maximum number of `ALTER TABLE` attempts, which can fail when tasks add the same column concurrently.
 const ALTER_ATTEMPTS: usize = 3;
@@ -328,6 +327,16 @@ pub(crate) fn check_kind(
     )))
 }
 
+/// The message for a table that does not exist, and that the sink may not create.
+pub(super) fn missing_table(settings: &SinkSettings, table: &TableId) -> String {
+    let setting = if settings.is_debezium() {
+        "`schema.evolution` to `basic`"
+    } else {
+        "`auto.create` to `true`"
+    };
+    format!("table \"{table}\" does not exist; create it, or set {setting}")
+}
+
 async fn create(
     store: &mut dyn Store,
     settings: &SinkSettings,
@@ -335,9 +344,7 @@ async fn create(
     layout: &Layout,
 ) -> Result<TableFacts, DbError> {
     if !settings.creates {
-        return Err(DbError::Missing(format!(
-            "table \"{table}\" does not exist; create it, or set `auto.create` to `true`"
-        )));
+        return Err(DbError::Missing(missing_table(settings, table)));
     }
 
     if let Some(schema) = &table.container
@@ -503,7 +510,11 @@ fn check_addition(
     let fields = missing(facts, layout);
     let follows_source = layout.is_event && settings.events.evolves;
     let advice = if !settings.evolves && !follows_source {
-        "add them, set `auto.evolve` to `true`, or exclude the fields with `fields.whitelist`"
+        if settings.is_debezium() {
+            "add them, set `schema.evolution` to `basic`, or exclude the fields with `field.exclude.list`"
+        } else {
+            "add them, set `auto.evolve` to `true`, or exclude the fields with `fields.whitelist`"
+        }
     } else if facts.kind == "VIEW" {
         "a view is never changed, so add them to it"
     } else if follows_source || !fields.iter().any(|field| lacks_initial_value(field)) {

@@ -100,8 +100,7 @@ impl Checker<'_> {
             None => self.store.describe(table).await?,
         };
         if facts.is_none() && is_copy && !self.settings.creates {
-            let message =
-                format!("table \"{table}\" does not exist; create it, or set `auto.create` to `true`");
+            let message = tables::missing_table(self.settings, table);
             self.findings.errors.push(message);
             return Ok(());
         }
