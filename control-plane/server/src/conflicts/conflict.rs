@@ -55,7 +55,7 @@ impl Conflict {
     }
 
     /// Returns the message for a rejected request. `may_view` decides whether the other connector is named. kcctl
-    /// recognizes a conflict by the start of this message.
+    /// omits the start of this message when it warns of a stopped connector's conflict.
     pub(crate) fn error(&self, may_view: impl Fn(&str) -> bool) -> String {
         let (message, fix) = self.describe(may_view);
         format!("`{}` is in use: {message}; {fix}", self.key())
