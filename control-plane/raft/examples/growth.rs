@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use towpath_raft::{ClusterStore as _, Member, RaftConfig, RaftStore};
-use towpath_state::{Command, Expect};
+use towpath_state::{Change, Expect};
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, NodeId, TargetState};
 
 const CONNECTORS: usize = 5;
@@ -42,18 +42,20 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-fn change(number: usize, bytes: usize) -> Result<Command, Box<dyn std::error::Error>> {
+fn change(number: usize, bytes: usize) -> Result<Change, Box<dyn std::error::Error>> {
     let padding = format!("{number} {}", "x".repeat(bytes));
     let config: ConnectorConfig = [("connector.class", "FileSource".to_owned()), ("padding", padding)]
         .into_iter()
         .collect();
-    Ok(Command::PutConnector {
+    Ok(Change::PutConnector {
         name: ConnectorName::new(format!("connector-{}", number % CONNECTORS))?,
         config: config.into(),
         kind: ConnectorKind::Source,
         expect: Expect::Any,
         initial_state: TargetState::Running,
         implementation: None,
+        user_state: None,
+        difference: None,
     })
 }
 

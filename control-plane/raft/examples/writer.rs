@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::task::JoinSet;
 use towpath_raft::{ClusterStore as _, Member, RaftConfig, RaftStore, StoreError};
-use towpath_state::{Command, Expect};
+use towpath_state::{Change, Expect};
 use towpath_types::{Chain, ConnectorConfig, ConnectorKind, ConnectorName, NodeId, TargetState};
 
 /// Number of concurrent writers, so that some proposals share a log entry.
@@ -67,15 +67,17 @@ async fn create(store: &RaftStore, number: u64) -> Result<(), StoreError> {
     ]
     .into_iter()
     .collect();
-    let command = Command::PutConnector {
+    let change = Change::PutConnector {
         name: ConnectorName::new(format!("connector-{number}")).expect("the name is not empty"),
         config: config.into(),
         kind: ConnectorKind::Source,
         expect: Expect::Any,
         initial_state: TargetState::Running,
         implementation: None,
+        user_state: None,
+        difference: None,
     };
-    store.propose(command).await.map(drop)
+    store.propose(change).await.map(drop)
 }
 
 fn say(line: &str) {

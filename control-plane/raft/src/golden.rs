@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::election::{PreVote, PreVoteAnswer};
 use crate::handover::HandOver;
 use crate::peer_disks::KnownDisks;
-use crate::types::{Entry, ItemWork, SnapshotMeta, TypeConfig, Vote};
+use crate::types::{Entry, SnapshotMeta, TypeConfig, Vote};
 
 const ENTRIES: &str = include_str!("../tests/golden/entries-v1.jsonl");
 const VOTE: &str = include_str!("../tests/golden/vote-v1.json");
@@ -57,11 +57,9 @@ fn add_members(value: &mut Value) {
 
 #[test]
 fn entries_votes_and_snapshot_metadata_match_the_golden_files() {
-    let kind = |line| match checked::<Entry>(line).payload {
+    let kind = |line: &str| match checked::<Entry>(line).payload {
         EntryPayload::Blank => "blank",
-        EntryPayload::Normal(batch) if batch.0.iter().any(|item| matches!(item.work, ItemWork::Part(_))) => {
-            "part"
-        }
+        EntryPayload::Normal(_) if line.contains(r#""part":"#) => "part",
         EntryPayload::Normal(_) => "normal",
         EntryPayload::Membership(_) => "membership",
     };

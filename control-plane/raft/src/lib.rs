@@ -57,7 +57,7 @@ pub use memory::MemoryStore;
 pub use node::RaftStore;
 pub use opening::OpenError;
 pub use peer_disks::IdentityError;
-pub use proposals::{MAX_COMMAND_BYTES, command_bytes};
+pub use proposals::MAX_CHANGE_BYTES;
 pub use recovery::recover_state;
 pub use service::PeerService;
 pub use store::{ClusterStore, GroupMember, Leader, Reads, Role, StoreError, StoreMetrics};

@@ -6,15 +6,12 @@ use std::sync::{Arc, PoisonError, RwLock};
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{AnyError, EntryPayload, ErrorSubject, ErrorVerb, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
-use towpath_state::{ClusterState, Collected, DecodeError};
+use towpath_state::{ClusterState, DecodeError, ItemOutcome};
 use towpath_types::Revision;
 
 use crate::disk::{Disk, DiskError, StoredSnapshot};
 use crate::log_store::storage_error;
-use crate::types::{
-    Entry, Item, ItemOutcome, ItemWork, LogId, SnapshotMeta, StorageError, StorageIoError, StoredMembership,
-    TypeConfig,
-};
+use crate::types::{Entry, LogId, SnapshotMeta, StorageError, StorageIoError, StoredMembership, TypeConfig};
 
 /// The applied state, shared with readers.
 #[derive(Debug)]
@@ -168,7 +165,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 match entry.payload {
                     EntryPayload::Blank => Ok(Vec::new()),
                     EntryPayload::Normal(batch) => {
-                        let outcomes = batch.0.iter().map(|item| apply_item(state, item));
+                        let outcomes = batch.0.into_iter().map(|item| state.apply_item(item));
                         outcomes
                             .collect::<Result<_, _>>()
                             .map_err(|error| (entry.log_id, error))
@@ -227,20 +224,6 @@ impl RaftStateMachine<TypeConfig> for Machine {
             stored.map_err(|error| storage_error(ErrorSubject::Snapshot(None), ErrorVerb::Read, &error))?;
         Ok(stored.map(handed_out))
     }
-}
-
-fn apply_item(state: &mut ClusterState, item: &Item) -> Result<ItemOutcome, DecodeError> {
-    let origin = item.origin.as_deref();
-    let part = match &item.work {
-        ItemWork::Command(command) => return Ok(ItemOutcome::Applied(state.apply_from(command, origin))),
-        ItemWork::Part(part) => part,
-    };
-    Ok(match state.collect(part)? {
-        Collected::Whole(command) => ItemOutcome::Applied(state.apply_from(&command, origin)),
-        Collected::Unfinished => ItemOutcome::PartKept,
-        Collected::Missing => ItemOutcome::PartsMissing,
-        Collected::Dropped => ItemOutcome::PartsDropped,
-    })
 }
 
 /// Writes a snapshot from a copy of the state, so that entries can be applied concurrently.

@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError, RwLock};
 
 use async_trait::async_trait;
 use tokio::sync::watch;
-use towpath_state::{ClusterState, Command, Origin, Outcome};
+use towpath_state::{Change, ClusterState, Origin, Outcome};
 use towpath_types::{NodeId, Revision};
 
 use crate::{ClusterStore, Leader, Role, StoreError, StoreMetrics};
@@ -13,7 +13,7 @@ const NODE: NodeId = NodeId(1);
 
 #[derive(Debug)]
 pub struct MemoryStore {
-    /// A std lock: held while a command is applied or the state is read, never across an await.
+    /// A std lock: held while a change is applied or the state is read, never across an await.
     state: RwLock<ClusterState>,
     applied: watch::Sender<Revision>,
     metrics: watch::Sender<StoreMetrics>,
@@ -65,10 +65,10 @@ impl MemoryStore {
         });
     }
 
-    fn apply(&self, command: &Command, origin: Option<&Origin>) -> Result<Outcome, StoreError> {
+    fn apply(&self, change: &Change, origin: Option<&Origin>) -> Result<Outcome, StoreError> {
         self.check()?;
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
-        let outcome = state.apply_from(command, origin);
+        let outcome = state.apply_from(change, origin);
         let index = self.metrics.borrow().applied_index.map_or(0, |index| index + 1);
         self.metrics.send_modify(|metrics| {
             metrics.applied_index = Some(index);
@@ -89,12 +89,12 @@ impl MemoryStore {
 
 #[async_trait]
 impl ClusterStore for MemoryStore {
-    async fn propose(&self, command: Command) -> Result<Outcome, StoreError> {
-        self.apply(&command, None)
+    async fn propose(&self, change: Change) -> Result<Outcome, StoreError> {
+        self.apply(&change, None)
     }
 
-    async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, StoreError> {
-        self.apply(&command, Some(&origin))
+    async fn propose_from(&self, change: Change, origin: Origin) -> Result<Outcome, StoreError> {
+        self.apply(&change, Some(&origin))
     }
 
     async fn ensure_linearizable(&self) -> Result<(), StoreError> {

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use towpath_state::{ClusterState, Command, Origin, Outcome};
+use towpath_state::{Change, ClusterState, LogItem, Origin, Outcome};
 use towpath_types::{NodeId, Revision};
 use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
@@ -29,7 +29,7 @@ use crate::opening::{OpenError, open_disk};
 use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
 use crate::promise::Promise;
-use crate::proposals::{self, MAX_PENDING, MAX_PENDING_KIB, Proposal, Reply};
+use crate::proposals::{self, MAX_PENDING, MAX_PENDING_KIB, Proposal, Reply, Work};
 use crate::reachability::Reachability;
 use crate::service::PeerService;
 use crate::summary::{publish, summary};
@@ -351,10 +351,11 @@ impl RaftStore {
         )
     }
 
-    async fn write(&self, command: Command, origin: Option<Box<Origin>>) -> Result<Outcome, StoreError> {
-        let bytes = proposals::command_bytes(&command);
-        let mut work = proposals::split_if_large(command, bytes)?;
-        work.add_bytes(origin.as_ref().map_or(0, proposals::json_bytes));
+    async fn write(&self, change: Change, origin: Option<Origin>) -> Result<Outcome, StoreError> {
+        let item = LogItem::new(change, origin, self.read_local(ClusterState::protocol));
+        let bytes = proposals::json_bytes(&item);
+        let work = Work::new(item, bytes)?;
+
         let mut errors = self.errors.clone();
         errors.timeout += work.extra_timeout();
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX);
@@ -365,7 +366,7 @@ impl RaftStore {
         let _proposing = self.proposing.token();
         let (to, answer) = oneshot::channel();
         let reply = Reply { to, room };
-        self.enqueue(Proposal { work, origin, reply })?;
+        self.enqueue(Proposal { work, reply })?;
         match tokio::time::timeout(errors.timeout, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(self.stopped_error()),
@@ -404,12 +405,12 @@ impl RaftStore {
 
 #[async_trait]
 impl ClusterStore for RaftStore {
-    async fn propose(&self, command: Command) -> Result<Outcome, StoreError> {
-        self.write(command, None).await
+    async fn propose(&self, change: Change) -> Result<Outcome, StoreError> {
+        self.write(change, None).await
     }
 
-    async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, StoreError> {
-        self.write(command, Some(Box::new(origin))).await
+    async fn propose_from(&self, change: Change, origin: Origin) -> Result<Outcome, StoreError> {
+        self.write(change, Some(origin)).await
     }
 
     async fn ensure_linearizable(&self) -> Result<(), StoreError> {

@@ -1,8 +1,8 @@
 //! Batches concurrent proposals into one log entry, so that they share one `fdatasync`.
 //!
 //! Entries are kept small. While the leader writes and sends an entry, it can neither write another nor send
-//! heartbeats, so an entry of several megabytes would cost it the leadership. A large command is therefore split into
-//! parts, one per entry, and each part is batched with the small commands that have arrived in the meantime.
+//! heartbeats, so an entry of several megabytes would cost it the leadership. A large change is therefore split into
+//! parts, one per entry, and each part is batched with the small changes that have arrived in the meantime.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
-use towpath_state::{Command, CommandPart, Origin, Outcome};
+use towpath_state::{ItemOutcome, LogItem, Outcome};
 use uuid::Uuid;
 
 use crate::StoreError;
 use crate::error_mapper::ErrorMapper;
-use crate::types::{Batch, Item, ItemOutcome, ItemWork, Raft};
+use crate::types::{Batch, Raft};
 
 /// Maximum number of queued proposals. Further ones are rejected immediately, which callers handle better than a long
 /// wait.
@@ -23,15 +23,15 @@ pub(crate) const MAX_PENDING: usize = 4_096;
 /// Maximum total size of queued proposals, in KiB.
 pub(crate) const MAX_PENDING_KIB: usize = 128 * 1024;
 
-/// Limits for one entry, excluding the part of a large command that it may also carry.
-const BATCH_COMMANDS: usize = 512;
+/// Limits for one entry, excluding the part of a large change that it may also carry.
+const BATCH_CHANGES: usize = 512;
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// Commands up to this size are written whole. Larger ones are split into parts of this size.
+/// Changes up to this size are written whole. Larger ones are split into parts of this size.
 const PART_BYTES: usize = 256 * 1024;
 
-/// The maximum size of a command, encoded as JSON.
-pub const MAX_COMMAND_BYTES: usize = 32 * 1024 * 1024;
+/// The maximum size of a change, encoded as JSON.
+pub const MAX_CHANGE_BYTES: usize = 32 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Reply {
@@ -51,26 +51,30 @@ impl Reply {
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(crate) work: Work,
-    pub(crate) origin: Option<Box<Origin>>,
     pub(crate) reply: Reply,
 }
 
 #[derive(Debug)]
 pub(crate) enum Work {
-    Whole { command: Box<Command>, bytes: usize },
-    Parts(Vec<CommandPart>),
+    Whole { item: LogItem, bytes: usize },
+    Parts(Vec<LogItem>),
 }
 
-/// Added to the proposal timeout for each part of a large command.
+/// Added to the proposal timeout for each part of a large change.
 const TIMEOUT_PER_PART: Duration = Duration::from_millis(250);
 
 impl Work {
-    /// Adds the size of data stored with the command, such as its origin. The parts of a large command already leave
-    /// room for it.
-    pub(crate) fn add_bytes(&mut self, more: usize) {
-        if let Self::Whole { bytes, .. } = self {
-            *bytes += more;
+    /// Splits the item, whose JSON is `bytes` long, if it is too large for one entry.
+    pub(crate) fn new(item: LogItem, bytes: usize) -> Result<Self, StoreError> {
+        let limit = MAX_CHANGE_BYTES;
+        if bytes > limit {
+            return Err(StoreError::TooLarge { bytes, limit });
         }
+        if bytes > PART_BYTES {
+            let id = Uuid::new_v4().to_string();
+            return Ok(Self::Parts(item.split(&id, PART_BYTES)));
+        }
+        Ok(Self::Whole { item, bytes })
     }
 
     pub(crate) fn extra_timeout(&self) -> Duration {
@@ -79,19 +83,6 @@ impl Work {
             Self::Parts(parts) => TIMEOUT_PER_PART * u32::try_from(parts.len()).unwrap_or(u32::MAX),
         }
     }
-}
-
-pub(crate) fn split_if_large(command: Command, bytes: usize) -> Result<Work, StoreError> {
-    let limit = MAX_COMMAND_BYTES;
-    if bytes > limit {
-        return Err(StoreError::TooLarge { bytes, limit });
-    }
-    if bytes > PART_BYTES {
-        let id = Uuid::new_v4().to_string();
-        return Ok(Work::Parts(CommandPart::cut(&command, &id, PART_BYTES)));
-    }
-    let command = Box::new(command);
-    Ok(Work::Whole { command, bytes })
 }
 
 /// The batching task. Runs until the store is shut down or dropped.
@@ -116,21 +107,20 @@ struct Waiting {
     queue: mpsc::Receiver<Proposal>,
     /// A proposal that did not fit in the previous entry.
     next: Option<Short>,
-    /// Multi-part commands, written one at a time.
+    /// Multi-part changes, written one at a time.
     long: VecDeque<Long>,
 }
 
 #[derive(Debug)]
 struct Short {
-    item: Item,
+    item: LogItem,
     bytes: usize,
     reply: Reply,
 }
 
 #[derive(Debug)]
 struct Long {
-    parts: Vec<CommandPart>,
-    origin: Option<Box<Origin>>,
+    parts: Vec<LogItem>,
     written: usize,
     reply: Reply,
 }
@@ -158,13 +148,13 @@ impl Waiting {
                 if has_part && let Some(outcome) = response.data.pop() {
                     self.note_part(outcome);
                 }
-                debug_assert_eq!(response.data.len(), replies.len(), "each command has an outcome");
+                debug_assert_eq!(response.data.len(), replies.len(), "each change has an outcome");
                 for (reply, outcome) in replies.into_iter().zip(response.data) {
                     answer(reply, outcome);
                 }
             }
             Err(error) => {
-                // The queued multi-part commands would hit the same error, so fail them too.
+                // The queued multi-part changes would hit the same error, so fail them too.
                 let error = errors.write_error(error);
                 let long = self.long.drain(..).map(|long| long.reply);
                 for reply in replies.into_iter().chain(long) {
@@ -175,31 +165,23 @@ impl Waiting {
         true
     }
 
-    fn admit(&mut self, Proposal { work, origin, reply }: Proposal) {
+    fn admit(&mut self, Proposal { work, reply }: Proposal) {
         match work {
-            Work::Whole { command, bytes } => {
-                let work = ItemWork::Command(command);
-                self.next = Some(Short {
-                    item: Item { work, origin },
-                    bytes,
-                    reply,
-                });
-            }
+            Work::Whole { item, bytes } => self.next = Some(Short { item, bytes, reply }),
             Work::Parts(parts) => self.long.push_back(Long {
                 parts,
-                origin,
                 written: 0,
                 reply,
             }),
         }
     }
 
-    /// Takes the queued small commands in order, as many as fit in one entry.
-    fn take_short(&mut self) -> (Vec<Item>, Vec<Reply>) {
+    /// Takes the queued small changes in order, as many as fit in one entry.
+    fn take_short(&mut self) -> (Vec<LogItem>, Vec<Reply>) {
         let mut items = Vec::new();
         let mut replies = Vec::new();
         let mut total = 0;
-        while items.len() < BATCH_COMMANDS {
+        while items.len() < BATCH_CHANGES {
             let Some(next) = self.next.take() else {
                 match self.queue.try_recv() {
                     Ok(proposal) => self.admit(proposal),
@@ -221,20 +203,15 @@ impl Waiting {
         (items, replies)
     }
 
-    fn next_part(&mut self) -> Option<Item> {
+    fn next_part(&mut self) -> Option<LogItem> {
         while let Some(long) = self.long.front() {
             if !long.reply.to.is_closed() {
-                let is_last = long.written + 1 == long.parts.len();
-                return Some(Item {
-                    work: ItemWork::Part(long.parts[long.written].clone()),
-                    origin: long.origin.clone().filter(|_| is_last),
-                });
+                return Some(long.parts[long.written].clone());
             }
             let has_begun = long.written > 0;
             self.long.pop_front();
             if has_begun {
-                let work = ItemWork::Part(CommandPart::none());
-                return Some(Item { work, origin: None });
+                return Some(LogItem::discard_parts());
             }
         }
         None
@@ -261,11 +238,7 @@ fn answer(reply: Reply, outcome: ItemOutcome) {
     }
 }
 
-/// Returns the size of the command as JSON, without allocating the JSON.
-pub fn command_bytes(command: &Command) -> usize {
-    json_bytes(command)
-}
-
+/// Returns the size of the value as JSON, without allocating the JSON.
 pub(crate) fn json_bytes(value: &impl Serialize) -> usize {
     #[derive(Default)]
     struct Count(usize);

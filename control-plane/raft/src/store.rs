@@ -4,7 +4,7 @@ use std::future::Future;
 
 use async_trait::async_trait;
 use tokio::sync::watch;
-use towpath_state::{ClusterState, Command, Origin, Outcome};
+use towpath_state::{Change, ClusterState, Origin, Outcome};
 use towpath_types::{NodeId, Protocol, Revision};
 
 use crate::Member;
@@ -12,20 +12,20 @@ use crate::Member;
 /// A store of the cluster state, used as `Arc<dyn ClusterStore>`. See [`Reads`] for reading.
 #[async_trait]
 pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
-    /// Appends the command to the log and returns its outcome. `Ok` means that it is durable on a majority and applied
-    /// on this node. Dropping the future does not cancel the command: it may still be applied.
+    /// Appends the change to the log and returns its outcome. `Ok` means that it is durable on a majority and applied
+    /// on this node. Dropping the future does not cancel the change: it may still be applied.
     ///
     /// Only the leader accepts proposals. The caller is responsible for forwarding.
-    async fn propose(&self, command: Command) -> Result<Outcome, StoreError>;
+    async fn propose(&self, change: Change) -> Result<Outcome, StoreError>;
 
-    /// Like [`Self::propose`], for a command that should produce events. A store whose events are never read may ignore
-    /// the origin.
-    async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, StoreError> {
+    /// Like [`Self::propose`], for a change that should produce events, or that records a time or a caller. A store
+    /// whose events are never read may ignore the origin.
+    async fn propose_from(&self, change: Change, origin: Origin) -> Result<Outcome, StoreError> {
         drop(origin);
-        self.propose(command).await
+        self.propose(change).await
     }
 
-    /// Waits until the local state includes every command whose `propose` returned, on any node, before this call.
+    /// Waits until the local state includes every change whose `propose` returned, on any node, before this call.
     /// Succeeds only on the leader.
     async fn ensure_linearizable(&self) -> Result<(), StoreError>;
 
@@ -110,14 +110,14 @@ pub enum StoreError {
     /// The request had no effect and never will. Send it to the leader, or retry shortly if no leader is known.
     #[error("node {node} is not the leader of the control plane{}", hint(leader.as_ref()))]
     NotLeader { node: NodeId, leader: Option<Leader> },
-    /// The outcome is unknown: the command may have been applied, or may be applied later.
+    /// The outcome is unknown: the change may have been applied, or may be applied later.
     #[error("a majority of the control plane's nodes did not answer within {waited_ms} ms: try again")]
     NoQuorum { waited_ms: u64 },
     #[error("too many changes are waiting for the log: try again")]
     Overloaded,
     #[error("the change is {bytes} bytes long, but the log accepts at most {limit}: make it smaller")]
     TooLarge { bytes: usize, limit: usize },
-    /// The command is applied locally but would be lost when the process exits. Proposing it again is safe.
+    /// The change is applied locally but would be lost when the process exits. Proposing it again is safe.
     #[error("the change could not be made durable and must be tried again: {reason}")]
     NotDurable { reason: String },
     /// The store is not replicated.

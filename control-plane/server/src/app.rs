@@ -1,5 +1,5 @@
 //! The application layer: user operations, independent of the protocol. The REST and gRPC APIs both call it. There is
-//! one module per resource, and each operation reads the state or proposes one command.
+//! one module per resource, and each operation reads the state or proposes one change.
 
 mod asking;
 mod backfill;
@@ -50,10 +50,10 @@ use http::{Extensions, HeaderMap};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::{ClusterStore, Reads as _};
-use towpath_state::{ApplyError, Caller, ClusterState, Command, Difference, Origin, Outcome};
+use towpath_state::{ApplyError, Caller, Change, ClusterState, Origin, Outcome};
 use towpath_transport::Authority;
 
-use crate::clock::automatic_origin;
+use crate::clock::now_ms;
 use crate::conflicts::keep_claims_loaded;
 use crate::embedding::Embedding;
 use crate::error::ApiError;
@@ -173,13 +173,13 @@ impl App {
         Ok(self.node.store.read(look).await?)
     }
 
-    async fn propose(&self, command: Command) -> Result<Outcome, ApiError> {
-        self.propose_from(command, self.origin(None)).await
+    async fn propose(&self, change: Change) -> Result<Outcome, ApiError> {
+        self.propose_from(change, self.origin()).await
     }
 
-    async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, ApiError> {
+    async fn propose_from(&self, change: Change, origin: Origin) -> Result<Outcome, ApiError> {
         Ok(traces::propose(
-            command,
+            change,
             origin,
             &*self.node.store,
             &self.node.directory.traced_changes,
@@ -187,13 +187,11 @@ impl App {
         .await?)
     }
 
-    /// Builds the `Origin` that tells the event log who issued a command (the current API caller) and when.
-    /// `difference` lists the changed settings if the command updates a connector's configuration.
-    fn origin(&self, difference: Option<Difference>) -> Origin {
+    /// Builds the `Origin` that tells the event log who requested a change (the current API caller) and when.
+    fn origin(&self) -> Origin {
         Origin {
+            at_ms: now_ms(),
             by: Some(Arc::clone(&self.caller)),
-            difference,
-            ..automatic_origin()
         }
     }
 

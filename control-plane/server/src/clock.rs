@@ -7,11 +7,11 @@ pub(crate) fn now_ms() -> u64 {
     towpath_clock::now_ms().cast_unsigned()
 }
 
-/// The origin of a command that the cluster issues automatically, without a caller.
+/// The origin of a change that the cluster issues automatically, without a caller.
 pub(crate) fn automatic_origin() -> Origin {
     Origin {
         at_ms: now_ms(),
-        ..Origin::default()
+        by: None,
     }
 }
 

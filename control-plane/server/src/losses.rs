@@ -14,7 +14,7 @@ use towpath_types::{ConnectorName, TaskNumber};
 
 pub(crate) use self::advice::Pipelines;
 pub(crate) use self::holds::{Hold, hold_of};
-pub(crate) use self::reports::{origins_for_report, origins_for_topics};
+pub(crate) use self::reports::{changes_for_report, changes_for_topics};
 pub(crate) use self::verified::cleared_by_verification;
 
 /// The most tables or partitions that a text names.

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Deserialize;
-use towpath_state::{ClusterState, Command, LiveWorkers, Loads, Pace, Policy, Tolerance, Usage, plan_with};
+use towpath_state::{Change, ClusterState, LiveWorkers, Loads, Pace, Policy, Tolerance, Usage, plan_with};
 use towpath_telemetry::metrics::{Kind, Samples, length};
 use towpath_types::{UnitId, WorkerId};
 
@@ -78,25 +78,25 @@ impl Placement {
         inputs.due.is_some() || inputs.pin_changes != state.pin_changes()
     }
 
-    pub(crate) fn plan(&self, state: &ClusterState, live: &LiveWorkers) -> Vec<Command> {
+    pub(crate) fn plan(&self, state: &ClusterState, live: &LiveWorkers) -> Vec<Change> {
         let mut inputs = self.lock();
         inputs.pin_changes = state.pin_changes();
         let tolerance = inputs.due.take();
-        let commands = plan_with(
+        let changes = plan_with(
             state,
             live,
             self.policy(&inputs.loads, self.settings.balance, tolerance),
         );
-        let moves = revocations(&commands).count();
+        let moves = revocations(&changes).count();
         inputs.moves += moves;
         if tolerance.is_some() {
             inputs.pace.checked(moves);
         }
-        commands
+        changes
     }
 
     /// Plans as if a check of the balance were due, and changes nothing.
-    pub(crate) fn dry_run(&self, state: &ClusterState, live: &LiveWorkers, balance: Balance) -> Vec<Command> {
+    pub(crate) fn dry_run(&self, state: &ClusterState, live: &LiveWorkers, balance: Balance) -> Vec<Change> {
         plan_with(
             state,
             live,
@@ -175,9 +175,9 @@ pub(crate) fn total_points(usages: &[Usage]) -> f64 {
     usages.iter().fold(0.0, |sum, usage| sum + usage.points())
 }
 
-pub(crate) fn revocations(commands: &[Command]) -> impl Iterator<Item = &towpath_state::Revocation> {
-    commands.iter().flat_map(|command| match command {
-        Command::UnassignUnits { revocations, .. } => revocations.as_slice(),
+pub(crate) fn revocations(changes: &[Change]) -> impl Iterator<Item = &towpath_state::Revocation> {
+    changes.iter().flat_map(|change| match change {
+        Change::UnassignUnits { revocations, .. } => revocations.as_slice(),
         _ => &[],
     })
 }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::{ClusterStore, Reads as _, StoreError, StoreMetrics};
-use towpath_state::{ApplyError, Command, LiveWorkers, RemovalReason};
+use towpath_state::{ApplyError, Change, LiveWorkers, RemovalReason};
 use towpath_types::{Chain, Revision};
 
 use crate::clock::{automatic_origin, sleep_until};
@@ -147,11 +147,11 @@ impl Reconciler {
                 continue;
             }
             tracing::warn!(worker = %from.worker, session = %from.session, "the worker is lost: reassigning its units");
-            let command = Command::RemoveWorker {
+            let change = Change::RemoveWorker {
                 from: from.clone(),
                 reason: RemovalReason::LeaseExpired,
             };
-            match self.store.propose_from(command, automatic_origin()).await? {
+            match self.store.propose_from(change, automatic_origin()).await? {
                 // The worker has registered again in the meantime.
                 Err(ApplyError::SessionOver { .. }) => {}
                 Ok(_) | Err(_) => self.directory.forget(&from),
@@ -160,31 +160,31 @@ impl Reconciler {
 
         upgrade::finish(&*self.store, &self.directory).await?;
 
-        for command in self.plan() {
-            if let Err(refusal) = self.store.propose(command).await? {
+        for change in self.plan() {
+            if let Err(refusal) = self.store.propose(change).await? {
                 tracing::debug!(reason = %refusal, "a planned change was rejected; replanning");
             }
         }
         Ok(())
     }
 
-    fn plan(&mut self) -> Vec<Command> {
+    fn plan(&mut self) -> Vec<Change> {
         let planned = self.planned.take();
-        let (basis, commands) = self.store.read_local(|state| {
+        let (basis, planned) = self.store.read_local(|state| {
             let live = self.directory.plannable_workers(state);
             let layout = state.layout_revision();
             let is_same = planned
                 .as_ref()
                 .is_some_and(|(before, workers)| *before == layout && *workers == live);
             let placement = &self.directory.placement;
-            let commands = if is_same && !placement.needs_plan(state) {
+            let planned = if is_same && !placement.needs_plan(state) {
                 Vec::new()
             } else {
                 placement.plan(state, &live)
             };
-            ((layout, live), commands)
+            ((layout, live), planned)
         });
         self.planned = Some(basis);
-        commands
+        planned
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct RunController {
     store: Arc<dyn ClusterStore>,
     directory: Arc<Directory>,
     /// Guards target states. The controller holds it exclusively from reading a connector's target state until its
-    /// decision is logged. User requests that change a target state hold it shared. A precondition in the command
+    /// decision is logged. User requests that change a target state hold it shared. A precondition in the change
     /// cannot replace the lock, because an older node would ignore it.
     pub(crate) target_changes: RwLock<()>,
     /// The runs in progress. Dropping an entry ends its follower. A std mutex: never held across an await.
@@ -149,9 +149,11 @@ impl RunController {
 
     async fn propose(&self, decision: Decision) -> Result<(), StoreError> {
         tracing::debug!(?decision, "changing a connector's runs");
-        let (command, origin) = decision.into_command(automatic_origin());
-        // Ignore the outcome, because a command is rejected only if its connector has been deleted.
-        self.store.propose_from(command, origin).await.map(drop)
+        // Ignore the outcome, because a change is rejected only if its connector has been deleted.
+        self.store
+            .propose_from(decision.into_change(), automatic_origin())
+            .await
+            .map(drop)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ConnectorName, Followed>> {

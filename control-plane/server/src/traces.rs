@@ -13,7 +13,7 @@ use axum::body::Body;
 use http::Request;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _, StoreError};
-use towpath_state::{ClusterState, Command, Origin, Outcome};
+use towpath_state::{Change, ClusterState, Origin, Outcome};
 use towpath_telemetry::{Operation, PropagatedContext};
 use towpath_types::{ConnectorName, Epoch, Revision, UnitId};
 
@@ -33,14 +33,14 @@ pub(crate) fn request_span(request: &Request<Body>, route: Option<String>) -> Op
     Operation::http_server(request.headers(), request.method(), path, route)
 }
 
-/// Proposes a command within its own span.
+/// Proposes a change within its own span.
 pub(crate) async fn propose(
-    command: Command,
+    change: Change,
     origin: Origin,
     store: &dyn ClusterStore,
     changes: &TracedChanges,
 ) -> Result<Outcome, StoreError> {
-    let (name, connector) = span_name_and_connector(&command);
+    let (name, connector) = span_name_and_connector(&change);
     let operation = Operation::begin(&format!("propose {name}"));
     if let Some(connector) = connector {
         operation.set("towpath.connector", connector.as_str().to_owned());
@@ -56,7 +56,7 @@ pub(crate) async fn propose(
         }
     }
 
-    let outcome = operation.run(store.propose_from(command, origin)).await;
+    let outcome = operation.run(store.propose_from(change, origin)).await;
     match &outcome {
         Ok(Ok(applied)) => {
             let revision = i64::try_from(applied.revision.get()).unwrap_or(i64::MAX);
@@ -68,29 +68,31 @@ pub(crate) async fn propose(
     outcome
 }
 
-/// Returns the span name of a user command, and the connector whose units it may start.
-fn span_name_and_connector(command: &Command) -> (&'static str, Option<&ConnectorName>) {
-    match command {
-        Command::PutConnector { name, .. } => ("PutConnector", Some(name)),
-        Command::DeleteConnector { name } => ("DeleteConnector", Some(name)),
-        Command::SetTargetState { name, .. } => ("SetTargetState", Some(name)),
-        Command::RestartUnits { name, .. } => ("RestartUnits", Some(name)),
-        Command::AlterOffsets { connector, .. } => ("AlterOffsets", Some(connector)),
-        Command::ResetOffsets { connector, .. } => ("ResetOffsets", Some(connector)),
-        Command::ResetTopics { connector } => ("ResetTopics", Some(connector)),
-        Command::SetDraining { .. } => ("SetDraining", None),
-        Command::SetLoggerLevel { .. } => ("SetLoggerLevel", None),
-        Command::UseJoinToken { .. } => ("UseJoinToken", None),
+/// Returns the span name of a change that a user requested, and the connector whose units it may start.
+fn span_name_and_connector(change: &Change) -> (&'static str, Option<&ConnectorName>) {
+    match change {
+        Change::PutConnector { name, .. } => ("PutConnector", Some(name)),
+        Change::DeleteConnector { name, .. } => ("DeleteConnector", Some(name)),
+        Change::SetTargetState(update) => ("SetTargetState", Some(&update.name)),
+        Change::RestartUnits { name, .. } => ("RestartUnits", Some(name)),
+        Change::AlterOffsets { connector, .. } | Change::AlterSinkOffsets { connector, .. } => {
+            ("AlterOffsets", Some(connector))
+        }
+        Change::ResetOffsets { connector, .. } => ("ResetOffsets", Some(connector)),
+        Change::ResetTopics { connector } => ("ResetTopics", Some(connector)),
+        Change::SetDraining { .. } => ("SetDraining", None),
+        Change::SetLoggerLevel { .. } => ("SetLoggerLevel", None),
+        Change::UseJoinToken { .. } => ("UseJoinToken", None),
         _ => ("command", None),
     }
 }
 
 /// The last traced change of each connector.
 #[derive(Debug, Default)]
-pub(crate) struct TracedChanges(Mutex<BTreeMap<ConnectorName, Change>>);
+pub(crate) struct TracedChanges(Mutex<BTreeMap<ConnectorName, TracedChange>>);
 
 #[derive(Debug)]
-struct Change {
+struct TracedChange {
     carried: PropagatedContext,
     at: Instant,
     /// The state's revision before the change. A run with this or an earlier epoch was not caused by the change.
@@ -103,7 +105,7 @@ impl TracedChanges {
     fn remember(&self, connector: &ConnectorName, carried: PropagatedContext, known: Revision) {
         let at = Instant::now();
         let runs = BTreeMap::new();
-        let change = Change {
+        let change = TracedChange {
             carried,
             at,
             known,
@@ -132,7 +134,7 @@ impl TracedChanges {
         (first == epoch).then(|| change.carried.clone())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ConnectorName, Change>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ConnectorName, TracedChange>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

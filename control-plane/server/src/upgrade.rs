@@ -1,7 +1,7 @@
 //! Finishes a rolling upgrade: raises the cluster's protocol once every node and worker has this release's.
 
 use towpath_raft::{ClusterStore, Reads as _, StoreError};
-use towpath_state::{ClusterState, Command};
+use towpath_state::{Change, ClusterState};
 use towpath_types::Protocol;
 
 use crate::sessions::Directory;
@@ -35,7 +35,7 @@ pub(crate) async fn finish(
 
     if awaited.is_empty() {
         let to = Protocol::CURRENT;
-        let _never_rejected = store.propose(Command::RaiseProtocol { to }).await?;
+        let _never_rejected = store.propose(Change::RaiseProtocol { to }).await?;
         tracing::info!(protocol = %to, "all nodes and workers have this release: the previous one can no longer join");
     }
     Ok(awaited)

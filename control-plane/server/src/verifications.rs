@@ -14,9 +14,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use towpath_raft::{ClusterStore, Reads as _, StoreError};
-use towpath_state::{
-    ClusterState, Command, LossChange, Origin, Verification, VerificationChange, VerificationCounts,
-};
+use towpath_state::{Change, ClusterState, LossChange, Verification, VerificationChange, VerificationCounts};
 use towpath_types::{Chain, ConnectorName};
 use towpath_wire::v1;
 
@@ -132,13 +130,9 @@ impl VerificationController {
 
 async fn propose(
     store: &dyn ClusterStore,
-    verifications: Vec<VerificationChange>,
+    changes: Vec<VerificationChange>,
     losses: Vec<LossChange>,
 ) -> Result<(), StoreError> {
-    let origin = Origin {
-        verifications,
-        losses,
-        ..automatic_origin()
-    };
-    store.propose_from(Command::no_op(), origin).await.map(drop)
+    let change = Change::Verifications { changes, losses };
+    store.propose_from(change, automatic_origin()).await.map(drop)
 }

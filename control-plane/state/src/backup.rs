@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use towpath_types::{Epoch, Revision};
+use towpath_types::{Epoch, Protocol, Revision};
 
 use crate::apply::mark_unassigned;
 use crate::index::Index;
 use crate::persisted::DecodeError;
 use crate::{ClusterState, Unit};
 
-/// The format version of the header and the body. This build reads this version and older ones.
-const BACKUP_VERSION: u32 = 1;
+/// The newest format version that this build reads. A backup's format version is the protocol of its state.
+const BACKUP_VERSION: u32 = Protocol::CURRENT.get();
 
 /// The maximum length of the header line.
 const MAX_HEADER_BYTES: usize = 4_096;
@@ -68,7 +68,7 @@ impl ClusterState {
     pub fn to_backup(&self) -> Vec<u8> {
         let state = self.encode();
         let header = Header {
-            towpath_backup: BACKUP_VERSION,
+            towpath_backup: self.protocol().get(),
             revision: self.revision(),
             bytes: count(&state),
             sha256: checksum(&state),

@@ -1,4 +1,5 @@
-//! The commands that change the state. A command holds everything its effect depends on, including times and ids.
+//! Every way in which the state can change. A change holds everything that its effect depends on, apart from the time
+//! and the caller in its [`Origin`](crate::Origin).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,11 +10,18 @@ use towpath_types::{
     SessionId, TargetState, TaskNumber, UnitId, UnitState, WorkerId,
 };
 
-use crate::{ClusterIdentity, LoggerLevel, Pin, Plugin, SourceOffset, SourcePartition};
+use crate::{
+    ClusterIdentity, Difference, LoggerLevel, LossChange, Notice, PendingBackfill, Pin, Plugin, RunChange,
+    SaveOffsets, SourceOffset, SourcePartition, VerificationChange,
+};
 
+/// A change is atomic: all of it is applied, or it is rejected.
+///
+/// A node halts on a variant that it does not know, and drops an unknown field. Propose a new one only once the
+/// cluster's [`protocol`](crate::ClusterState::protocol) shows that every node knows it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Command {
+pub enum Change {
     /// Creates a connector or replaces its configuration. On replacement the instance restarts immediately, and the
     /// tasks restart when new task configurations arrive.
     PutConnector {
@@ -25,15 +33,21 @@ pub enum Command {
         initial_state: TargetState,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         implementation: Option<Implementation>,
+        /// The [`recorded_user_state`](crate::Connector::recorded_user_state) of a new connector.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        user_state: Option<TargetState>,
+        /// How `config` differs from the existing configuration, for the event log.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        difference: Option<Difference>,
     },
     /// Deletes a connector. Its source offsets are kept, as in Kafka Connect.
     DeleteConnector {
         name: ConnectorName,
+        /// Events about what the connector leaves behind.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        notices: Vec<Notice>,
     },
-    SetTargetState {
-        name: ConnectorName,
-        target: TargetState,
-    },
+    SetTargetState(TargetUpdate),
     RestartUnits {
         name: ConnectorName,
         scope: RestartScope,
@@ -50,7 +64,7 @@ pub enum Command {
     SetDraining {
         worker: WorkerId,
         draining: bool,
-        /// The only process to which the command applies. A stopping worker sets it, so that a late request does not
+        /// The only process to which the change applies. A stopping worker sets it, so that a late request does not
         /// drain the worker's next process.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         process: Option<ProcessId>,
@@ -59,10 +73,6 @@ pub enum Command {
     /// draining.
     AssignUnits {
         assignments: Vec<Assignment>,
-        /// A change to the cluster's identity, carried by this command for compatibility. See
-        /// [`Command::set_identity`].
-        #[serde(default, skip_serializing_if = "ClusterIdentity::is_unknown")]
-        identity: ClusterIdentity,
     },
     /// Revokes units. An entry is applied only if that worker holds the unit. The worker must then stop the unit and
     /// confirm.
@@ -71,9 +81,11 @@ pub enum Command {
         /// Workers that have now received their share of the units since joining.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         settled: Vec<WorkerId>,
-        /// Changes to pins, carried by this command for compatibility. See [`Command::pin`].
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        pins: Vec<PinChange>,
+    },
+    /// Sets a unit's pin, or removes it if `pin` is `None`. The planner then moves the unit.
+    SetPin {
+        unit: UnitId,
+        pin: Option<Pin>,
     },
     ReportUnitStates {
         from: Reporter,
@@ -103,6 +115,17 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         in_kafka: Vec<String>,
     },
+    /// Records that a user has altered or reset a sink's offsets, which are stored in Kafka.
+    AlterSinkOffsets {
+        connector: ConnectorName,
+        /// What remains of the saved offsets. `None` clears them.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        save: Option<SaveOffsets>,
+        /// The removal of the notes that the new offsets outdate.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        losses: Vec<LossChange>,
+    },
+    SaveOffsets(SaveOffsets),
     RecordTopics {
         from: Reporter,
         topics: Vec<TaskTopics>,
@@ -122,6 +145,25 @@ pub enum Command {
         expires_s: u64,
         at_s: u64,
     },
+    /// Adds events to the event log.
+    Notices(Vec<Notice>),
+    /// Applies run steps that leave the target state as it is.
+    Runs(Vec<RunChange>),
+    /// Changes the known loss or the notes of connectors.
+    Losses {
+        changes: Vec<LossChange>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        notices: Vec<Notice>,
+    },
+    /// Applies verification steps.
+    Verifications {
+        changes: Vec<VerificationChange>,
+        /// Clears the gaps that an ending verification has found repaired.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        losses: Vec<LossChange>,
+    },
+    /// Replaces the fields of the cluster's identity that are set.
+    SetIdentity(ClusterIdentity),
     /// Raises the cluster's protocol, and never lowers it. Every node and worker must support `to`.
     RaiseProtocol {
         #[serde(deserialize_with = "crate::persisted::supported_protocol")]
@@ -129,43 +171,57 @@ pub enum Command {
     },
 }
 
-impl Command {
-    pub fn assign(assignments: Vec<Assignment>) -> Self {
-        Self::AssignUnits {
-            assignments,
-            identity: ClusterIdentity::default(),
+impl Change {
+    /// Returns a deletion without notices.
+    pub fn delete(name: ConnectorName) -> Self {
+        let notices = Vec::new();
+        Self::DeleteConnector { name, notices }
+    }
+
+    /// Returns a change of the target state alone.
+    pub fn set_target(name: ConnectorName, target: TargetState) -> Self {
+        Self::SetTargetState(TargetUpdate::new(name, target))
+    }
+
+    /// Whether the change holds data that is recorded only with an origin. If its proposer gives none, it gets the
+    /// default origin, so that the data is not lost.
+    pub(crate) fn needs_origin(&self) -> bool {
+        match self {
+            Self::PutConnector {
+                user_state,
+                difference,
+                ..
+            } => user_state.is_some() || difference.is_some(),
+            Self::DeleteConnector { notices, .. } => !notices.is_empty(),
+            Self::SetTargetState(update) => *update != TargetUpdate::new(update.name.clone(), update.target),
+            Self::AlterSinkOffsets { .. }
+            | Self::SaveOffsets(_)
+            | Self::Notices(_)
+            | Self::Runs(_)
+            | Self::Losses { .. }
+            | Self::Verifications { .. } => true,
+            Self::RestartUnits { .. }
+            | Self::RegisterWorker(_)
+            | Self::RemoveWorker { .. }
+            | Self::SetDraining { .. }
+            | Self::AssignUnits { .. }
+            | Self::UnassignUnits { .. }
+            | Self::ReportUnitStates { .. }
+            | Self::PutTaskConfigs { .. }
+            | Self::CommitOffsets { .. }
+            | Self::AlterOffsets { .. }
+            | Self::ResetOffsets { .. }
+            | Self::RecordTopics { .. }
+            | Self::ResetTopics { .. }
+            | Self::SetLoggerLevel { .. }
+            | Self::UseJoinToken { .. }
+            | Self::RaiseProtocol { .. }
+            | Self::SetPin { .. }
+            | Self::SetIdentity(_) => false,
         }
     }
 
-    /// Returns a command without any effect, which carries the notices or run steps of its `Origin`.
-    pub fn no_op() -> Self {
-        Self::assign(Vec::new())
-    }
-
-    /// Returns the command that replaces the given fields of the cluster's identity.
-    ///
-    /// An older node halts on an unknown command, so the change is encoded as an empty `AssignUnits` with an extra
-    /// field, which older nodes ignore. No revision or outcome depends on the identity, so mixed versions agree on
-    /// everything else.
-    pub fn set_identity(identity: ClusterIdentity) -> Self {
-        Self::AssignUnits {
-            assignments: Vec::new(),
-            identity,
-        }
-    }
-
-    /// Returns the command that sets or removes a unit's pin. The planner then moves the unit.
-    ///
-    /// Older nodes see an empty `UnassignUnits`. No revision or outcome depends on a pin.
-    pub fn pin(unit: UnitId, pin: Option<Pin>) -> Self {
-        Self::UnassignUnits {
-            revocations: Vec::new(),
-            settled: Vec::new(),
-            pins: vec![PinChange { unit, pin }],
-        }
-    }
-
-    /// Returns the connectors whose source offsets this command may change. A store that persists offsets separately
+    /// Returns the connectors whose source offsets this change may change. A store that persists offsets separately
     /// must write the offsets of these connectors.
     pub fn changes_offsets_of(&self) -> BTreeSet<&ConnectorName> {
         match self {
@@ -177,7 +233,7 @@ impl Command {
             // Source offsets outlive their connector.
             Self::DeleteConnector { .. }
             | Self::PutConnector { .. }
-            | Self::SetTargetState { .. }
+            | Self::SetTargetState(_)
             | Self::RestartUnits { .. }
             | Self::RegisterWorker(_)
             | Self::RemoveWorker { .. }
@@ -190,7 +246,46 @@ impl Command {
             | Self::ResetTopics { .. }
             | Self::SetLoggerLevel { .. }
             | Self::UseJoinToken { .. }
-            | Self::RaiseProtocol { .. } => BTreeSet::new(),
+            | Self::RaiseProtocol { .. }
+            | Self::SetPin { .. }
+            | Self::SetIdentity(_)
+            | Self::AlterSinkOffsets { .. }
+            | Self::SaveOffsets(_)
+            | Self::Notices(_)
+            | Self::Runs(_)
+            | Self::Losses { .. }
+            | Self::Verifications { .. } => BTreeSet::new(),
+        }
+    }
+}
+
+/// A connector's new target state, and what changes with it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TargetUpdate {
+    pub name: ConnectorName,
+    pub target: TargetState,
+    /// The connector's new [`recorded_user_state`](crate::Connector::recorded_user_state).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_state: Option<TargetState>,
+    /// The backfill request for which the connector is stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<Arc<PendingBackfill>>,
+    /// The run steps that set this target state. Without any, a stop or a pause cancels the run in progress.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub runs: Vec<RunChange>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<Notice>,
+}
+
+impl TargetUpdate {
+    pub fn new(name: ConnectorName, target: TargetState) -> Self {
+        Self {
+            name,
+            target,
+            user_state: None,
+            backfill: None,
+            runs: Vec::new(),
+            notices: Vec::new(),
         }
     }
 }
@@ -256,7 +351,7 @@ pub struct Registration {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Replaces {
-    /// The last registration wins. Used for older workers, which do not support the liveness check.
+    /// The last registration wins. Registrations that were logged without this field have this value.
     #[default]
     Anyone,
     Nobody,
@@ -307,13 +402,6 @@ pub struct Revocation {
     /// The reason for the move, which is shown in the event log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Arc<str>>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PinChange {
-    pub unit: UnitId,
-    /// `None` removes the pin.
-    pub pin: Option<Pin>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use towpath_types::{ConnectorName, Revision, TargetState, TaskNumber};
+use towpath_types::{ConnectorName, Revision, TaskNumber};
 
-use crate::{ClusterState, LossChange, PendingBackfill, RunChange, VerificationChange};
+use crate::ClusterState;
 
 /// The maximum number of events kept per connector. The same limit applies to all worker events together.
 pub const MAX_EVENTS_PER_CONNECTOR: usize = 100;
@@ -26,54 +26,18 @@ const MAX_TASKS: usize = 100;
 /// The estimated size of an event without its strings.
 const EVENT_OVERHEAD_BYTES: usize = 200;
 
-/// Metadata stored next to a command in the Raft log: when it was proposed and by whom. It also carries the changes that
-/// an older node may ignore, because no command's outcome depends on them.
-///
-/// Log entries without an origin produce no events. Older versions ignore it and keep no events.
+/// When a change was proposed, and by whom. A change without an origin produces no events.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// Milliseconds since the Unix epoch, by the clock of the node that proposed the command.
+    /// Milliseconds since the Unix epoch, by the clock of the node that proposed the change.
     pub at_ms: u64,
-    /// The caller who requested the command. `None` for commands that the cluster issues automatically.
+    /// The caller who requested the change. `None` for changes that the cluster issues automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Arc<Caller>>,
-    /// The changes that a `PutConnector` makes to an existing configuration.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub difference: Option<Difference>,
-    /// Whether a `PutConnector` keeps the replaced configuration in the history. Not set while a node of an older
-    /// version is a member.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub keeps_history: bool,
-    /// Further events to record if the command is accepted. Dropped while a node of an older version is a member.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notices: Vec<Notice>,
-    /// Changes to the runs of connectors, applied if the command is accepted.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub runs: Vec<RunChange>,
-    /// A new copy of a sink's offsets.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub save_offsets: Option<crate::SaveOffsets>,
-    /// The connector's [`recorded_user_state`](crate::Connector::recorded_user_state) after a `SetTargetState`, or after
-    /// a `PutConnector` that creates it. Dropped while a node of an older version is a member.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub user_state: Option<TargetState>,
-    /// Changes to the verifications of sources, applied if the command is accepted.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub verifications: Vec<VerificationChange>,
-    /// Changes to the known loss of connectors, applied if the command is accepted.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub losses: Vec<LossChange>,
-    /// The backfill request for which a `SetTargetState` stops its connector. Dropped while a node of an older version
-    /// is a member.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backfill: Option<Arc<PendingBackfill>>,
-    /// The behavior version of a connector that a `PutConnector` creates. Dropped like `backfill`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub behavior_version: Option<u32>,
 }
 
-/// An event that the proposer describes, because it cannot be derived from the command. Its kind is a string, so adding
-/// a kind needs no new variant of [`EventKind`], which an older node could not read.
+/// An event that the proposer describes, because it cannot be derived from the change. Its kind is a string, so adding
+/// a kind needs no new variant of [`EventKind`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Notice {
@@ -212,7 +176,7 @@ impl EventKind {
 pub struct Event {
     /// A strictly increasing sequence number. A repeated event gets a new number.
     pub number: u64,
-    /// For a [`Notice`] this is `Changed`, which is what an older version shows. See [`Event::kind_name`].
+    /// For a [`Notice`] this is `Changed`. See [`Event::kind_name`].
     pub kind: EventKind,
     /// The kind of a [`Notice`].
     #[serde(default, skip_serializing_if = "Option::is_none")]

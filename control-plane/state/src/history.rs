@@ -39,14 +39,14 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Returns the history after `config` has replaced `earlier`. A change that is not recorded clears the
-    /// history, because a gap would make a rollback skip a configuration.
+    /// Returns the history after `config` has replaced `earlier`. A change without an origin clears the history,
+    /// because a gap would make a rollback skip a configuration.
     pub(crate) fn after(
         earlier: Vec<ConfigRevision>,
         config: &ConnectorConfig,
         origin: Option<&Origin>,
     ) -> Option<Arc<Self>> {
-        let origin = origin.filter(|origin| origin.keeps_history)?;
+        let origin = origin?;
 
         let mut earlier = VecDeque::from(earlier);
         for kept in &mut earlier {

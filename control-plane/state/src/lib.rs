@@ -4,8 +4,8 @@
 //! # Usage
 //!
 //! ```text
-//! propose(Command) ──log──▶ ClusterState::apply ──▶ Outcome = Result<Applied, ApplyError>
-//! plan(&state, &LiveWorkers) ──▶ Vec<Command>       the commands needed to run every unit where it should run
+//! propose(Change) ──log──▶ ClusterState::apply ──▶ Outcome = Result<Applied, ApplyError>
+//! plan(&state, &LiveWorkers) ──▶ Vec<Change>       the changes needed to run every unit where it should run
 //! state.desired_units(worker), state.releases(worker)   the complete assignment that is sent to a worker
 //! state.{connector_info, status, task_status, list, topics, offsets, task_configs, …}   API responses
 //! ```
@@ -44,6 +44,7 @@ mod identity;
 mod index;
 mod kafka_offsets;
 mod loads;
+mod log_item;
 mod losses;
 mod model;
 mod notes;
@@ -53,6 +54,8 @@ mod parts;
 mod persisted;
 mod plan;
 mod predecessors;
+mod previous_release;
+mod protocol_1;
 mod query;
 mod runs;
 mod saved_offsets;
@@ -63,8 +66,8 @@ pub use apply::{cause_in, is_wrapper};
 pub use autoscale::{Autoscaler, Autoscaling, LagSample, Scaling};
 pub use backup::{BackupError, is_after_restore};
 pub use change::{
-    Assignment, Command, Expect, HeldUnit, OffsetChange, OffsetCommit, PinChange, Registration,
-    RemovalReason, Replaces, Reporter, RestartFilter, RestartScope, Revocation, TaskTopics, UnitReport,
+    Assignment, Change, Expect, HeldUnit, OffsetChange, OffsetCommit, Registration, RemovalReason, Replaces,
+    Reporter, RestartFilter, RestartScope, Revocation, TargetUpdate, TaskTopics, UnitReport,
 };
 pub use events::{
     Caller, Difference, Event, EventKind, KeyChange, MAX_EVENT_BYTES, MAX_EVENTS_PER_CONNECTOR, Notice,
@@ -74,6 +77,7 @@ pub use history::{ConfigRevision, Submission};
 pub use identity::ClusterIdentity;
 pub use kafka_offsets::KafkaOffsets;
 pub use loads::{Loads, Pace, Usage};
+pub use log_item::{ItemOutcome, LogItem};
 pub use losses::{Gap, GapScope, Loss, LossChange, LossStep, LossText, Losses, MAX_GAPS};
 pub use model::{
     Connector, Holder, Leaving, LoggerLevel, LoggerSetting, PendingBackfill, Pin, Plugin, Task, Unit,
@@ -82,8 +86,7 @@ pub use model::{
 pub use notes::Notes;
 pub use offsets::{JsonTextError, SourceOffset, SourceOffsets, SourcePartition};
 pub use outcome::{Applied, ApplyError, Detail, Outcome, Stale};
-pub use parts::{Collected, CommandPart};
-pub use persisted::{DecodeError, FORMAT_VERSION, FormatVersion, Versioned};
+pub use persisted::{DecodeError, FORMAT_VERSION};
 pub use plan::{
     LiveWorkers, MAX_MOVES_IN_FLIGHT, PlacementError, Policy, Tolerance, WithoutKafka, plan, plan_with,
 };

@@ -1,6 +1,5 @@
-//! Tracks known data loss: the tables and partitions in which a connector's output lacks data. As with runs, changes
-//! are logged as steps in a command's `Origin`, and no revision or outcome depends on them. Only names are stored,
-//! never record keys or values.
+//! Tracks known data loss: the tables and partitions in which a connector's output lacks data. No revision or outcome
+//! depends on it. Only names are stored, never record keys or values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use towpath_types::{ConnectorKind, ConnectorName, TaskNumber};
 
-use crate::{ClusterState, Command, Connector, Origin, persisted};
+use crate::{ClusterState, Connector, Origin, persisted};
 
 /// The maximum number of gaps per connector. Further gaps are merged into one that covers the whole connector.
 pub const MAX_GAPS: usize = 10_000;
@@ -267,7 +266,7 @@ impl ClusterState {
         }
     }
 
-    fn inherit_losses(&mut self, name: &ConnectorName) {
+    pub(crate) fn inherit_losses(&mut self, name: &ConnectorName) {
         let deleted = self
             .tables
             .deleted_losses
@@ -280,16 +279,10 @@ impl ClusterState {
         }
     }
 
-    /// Applies the origin's loss steps. Call this before the origin's verification steps are applied.
-    pub(crate) fn record_losses(&mut self, command: &Command, origin: &Origin) {
-        if let Command::PutConnector { name, .. } = command {
-            self.inherit_losses(name);
-        }
-
-        // After a new configuration or an offset reset, the task may forget its gaps. If it cannot remove deleted rows
-        // from a copy, mark the gaps that need a resync as untracked.
-        if let Command::PutConnector { name, .. } | Command::ResetOffsets { connector: name, .. } = command
-            && let Some(connector) = self.tables.connectors.get_mut(name)
+    /// Marks the gaps that need a resync as untracked, unless the task can remove deleted rows from a copy. After a new
+    /// configuration or an offset reset, the task may forget its gaps.
+    pub(crate) fn untrack_gaps(&mut self, name: &ConnectorName) {
+        if let Some(connector) = self.tables.connectors.get_mut(name)
             && !connector.reloads_tables()
         {
             let losses = connector
@@ -301,8 +294,10 @@ impl ClusterState {
                 gap.is_tracked = false;
             }
         }
+    }
 
-        for LossChange { connector, step } in &origin.losses {
+    pub(crate) fn record_losses(&mut self, changes: &[LossChange], origin: &Origin) {
+        for LossChange { connector, step } in changes {
             let running = || self.all_verifications().filter_map(|(_, own)| own.in_progress());
             if let LossStep::Clear {
                 verification: Some(id),

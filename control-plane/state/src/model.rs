@@ -28,8 +28,7 @@ pub struct Connector {
     /// The state that the workers are told to reach. Users set it, and so do runs.
     pub target: TargetState,
     /// The state that a user last requested, while a schedule or a run sets `target`. Every change of `target` replaces
-    /// this field, so an older leader that does not know the field clears it. No command's outcome may depend on the
-    /// field, because older nodes do not keep it.
+    /// this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recorded_user_state: Option<TargetState>,
     /// The connector instance.
@@ -38,7 +37,7 @@ pub struct Connector {
     /// The `config_revision` from which `tasks` were generated. `None` if there have never been any.
     pub tasks_made_from: Option<Revision>,
     /// The oldest `config_revision` since which only rate limits have changed. `None` if the last change affected
-    /// anything else. No command's outcome may depend on this field, because older nodes do not keep it.
+    /// anything else.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_limits_changed_since: Option<Revision>,
     /// Identifies the current task set by its first epoch.
@@ -69,8 +68,7 @@ pub struct Connector {
     /// resume or stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill: Option<Arc<PendingBackfill>>,
-    /// What a CDC source remembers about earlier records in its topics. No command's outcome may depend on it, because
-    /// older nodes do not keep it.
+    /// What a CDC source remembers about earlier records in its topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) predecessor: Option<Arc<Predecessor>>,
 }
@@ -82,8 +80,7 @@ pub struct PendingBackfill {
     pub tables: Vec<String>,
     pub condition: Option<String>,
     pub cancel: bool,
-    /// Whether the request is a resync of a source that is not an ordered copy. An earlier release completes the
-    /// request as a backfill of `tables`.
+    /// Whether the request is a resync of a source that is not an ordered copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_reload: bool,
     /// The target state before the request.

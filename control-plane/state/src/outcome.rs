@@ -1,16 +1,16 @@
-//! The results of commands.
+//! The results of changes.
 
 use serde::{Deserialize, Serialize};
 use towpath_types::{ConnectorName, Epoch, Protocol, Revision, SessionId, TargetState, UnitId, WorkerId};
 
-/// The result of applying a command. A rejected command changes nothing. Both variants are deterministic, and so the
+/// The result of applying a change. A rejected change has no effect. Both variants are deterministic, and so the
 /// same on every node.
 pub type Outcome = Result<Applied, ApplyError>;
 
-/// The result of an accepted command.
+/// The result of an accepted change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
-    /// The revision of the state after the command. It is unchanged if the command had no effect.
+    /// The revision of the state after the change. It is unchanged if the change had no effect.
     pub revision: Revision,
     pub detail: Detail,
 }
@@ -29,7 +29,7 @@ pub enum Detail {
     /// `PutTaskConfigs` replaced the tasks, so all of them restart.
     TasksReplaced,
     TasksUnchanged,
-    /// These entries of a batch command were ignored as stale. The others were applied.
+    /// These entries of a batch change were ignored as stale. The others were applied.
     PartlyStale(Vec<Stale>),
 }
 

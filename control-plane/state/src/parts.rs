@@ -1,27 +1,26 @@
-//! Splits large commands across several Raft log entries. A single entry of several megabytes would delay all later
+//! Splits large changes across several Raft log entries. A single entry of several megabytes would delay all later
 //! entries and the leader's heartbeats.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::persisted::{self, DecodeError};
-use crate::{ClusterState, Command};
+use crate::ClusterState;
 
-/// One part of a split command. Ordinary commands may be interleaved with the parts, but the first part of another
-/// split command aborts this one.
+/// One part of a split change. Ordinary changes may be interleaved with the parts, but the first part of another
+/// split change aborts this one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CommandPart {
-    /// The unique id of the command that this part belongs to.
+pub(crate) struct Part {
+    /// The unique id of the change that this part belongs to.
     of: Arc<str>,
     /// The index of this part, starting at 0.
     number: u32,
     is_last: bool,
-    /// A slice of the command's JSON.
+    /// A slice of the change's JSON.
     text: Arc<str>,
 }
 
-/// The parts of a split command that have been received so far.
+/// The parts of a split change that have been received so far.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Unfinished {
     of: Arc<str>,
@@ -30,24 +29,22 @@ pub(crate) struct Unfinished {
 
 /// The result of adding a part.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Collected {
+pub(crate) enum Collected {
     /// More parts are to come.
     Unfinished,
-    /// The command is complete and must be applied now.
-    Whole(Box<Command>),
-    /// The parts of an abandoned command were discarded.
+    /// The change is complete and must be applied now. This is its JSON.
+    Whole(String),
+    /// The parts of an abandoned change were discarded.
     Dropped,
-    /// An earlier part is missing because another split command has started since. All parts must be proposed again.
+    /// An earlier part is missing because another split change has started since. All parts must be proposed again.
     Missing,
 }
 
-impl CommandPart {
-    /// Splits `command` into parts of at most `bytes` bytes each. `bytes` must be at least 4.
-    pub fn cut(command: &Command, id: &str, bytes: usize) -> Vec<Self> {
-        let text = persisted::encode(command);
-        let text = String::from_utf8(text).expect("JSON is UTF-8");
+impl Part {
+    /// Splits `text` into parts of at most `bytes` bytes each. `bytes` must be at least 4.
+    pub(crate) fn cut(text: &str, id: &str, bytes: usize) -> Vec<Self> {
         let of: Arc<str> = id.into();
-        let mut rest = text.as_str();
+        let mut rest = text;
         let mut parts = Vec::with_capacity(text.len() / bytes + 1);
         for number in 0.. {
             let (text, more) = rest.split_at(rest.floor_char_boundary(bytes));
@@ -65,8 +62,8 @@ impl CommandPart {
         parts
     }
 
-    /// Returns an empty part, which discards the parts of an abandoned command.
-    pub fn none() -> Self {
+    /// Returns an empty part, which discards the parts of an abandoned change.
+    pub(crate) fn none() -> Self {
         Self {
             of: "".into(),
             number: 0,
@@ -77,12 +74,11 @@ impl CommandPart {
 }
 
 impl ClusterState {
-    /// Buffers a part until the last one arrives. An error means that the command is corrupt or from another version.
-    /// This node must then halt, because other nodes may have applied the command.
-    pub fn collect(&mut self, part: &CommandPart) -> Result<Collected, DecodeError> {
+    /// Buffers a part until the last one arrives.
+    pub(crate) fn collect(&mut self, part: &Part) -> Collected {
         if part.text.is_empty() {
             self.tables.unfinished = None;
-            return Ok(Collected::Dropped);
+            return Collected::Dropped;
         }
 
         if part.number == 0 {
@@ -93,7 +89,7 @@ impl ClusterState {
         }
 
         let Some(mut unfinished) = self.tables.unfinished.take() else {
-            return Ok(Collected::Missing);
+            return Collected::Missing;
         };
         let is_next = unfinished.of == part.of && unfinished.texts.len() == part.number as usize;
         if is_next {
@@ -101,16 +97,14 @@ impl ClusterState {
         }
 
         if is_next && part.is_last {
-            let text = unfinished.texts.concat();
-            let command = persisted::decode(text.as_bytes(), "command in the log")?;
-            return Ok(Collected::Whole(Box::new(command)));
+            return Collected::Whole(unfinished.texts.concat());
         }
 
         self.tables.unfinished = Some(unfinished);
-        Ok(if is_next {
+        if is_next {
             Collected::Unfinished
         } else {
             Collected::Missing
-        })
+        }
     }
 }

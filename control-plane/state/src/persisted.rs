@@ -1,7 +1,7 @@
-//! The storage format of commands and snapshots: JSON in an envelope with a format version.
+//! The storage format of changes and snapshots: JSON in an envelope with a format version.
 //!
 //! JSON lets a node of another version skip unknown fields and default missing ones, configurations and offsets are
-//! JSON already, and operators can read it. The cost is negligible: an `fdatasync` takes longer than parsing a command,
+//! JSON already, and operators can read it. The cost is negligible: an `fdatasync` takes longer than parsing a change,
 //! and a snapshot of 10,000 connectors is read only once.
 
 use serde::de::{DeserializeOwned, Error as _};
@@ -24,25 +24,20 @@ pub struct DecodeError {
     source: serde_json::Error,
 }
 
-/// The envelope. The version comes first, so that an unsupported version is rejected before the body is parsed.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Versioned<T> {
-    version: FormatVersion,
-    pub body: T,
-}
-
-impl<T> Versioned<T> {
-    pub fn new(body: T) -> Self {
-        Self {
-            version: FormatVersion,
-            body,
-        }
-    }
+/// The envelope of a snapshot. The version comes first, so that an unsupported version is rejected before the state is
+/// parsed.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Snapshot<T> {
+    pub(crate) version: FormatVersion,
+    /// Called `body` in protocol 1. The different name makes a program of that protocol refuse a later snapshot, whose
+    /// new fields it would otherwise drop silently.
+    #[serde(alias = "body")]
+    pub(crate) state: T,
 }
 
 /// A marker that serializes as the format version of this build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FormatVersion;
+pub(crate) struct FormatVersion;
 
 impl Serialize for FormatVersion {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -73,14 +68,12 @@ pub(crate) fn supported_protocol<'de, D: Deserializer<'de>>(deserializer: D) -> 
     Ok(protocol)
 }
 
-pub(crate) fn encode(body: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(&Versioned::new(body)).expect("every part of the state has a JSON form")
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("every part of the state has a JSON form")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], what: &'static str) -> Result<T, DecodeError> {
-    let envelope: Versioned<T> =
-        serde_json::from_slice(bytes).map_err(|source| DecodeError { what, source })?;
-    Ok(envelope.body)
+    serde_json::from_slice(bytes).map_err(|source| DecodeError { what, source })
 }
 
 /// Serializes a map with non-string keys as a list of pairs.

@@ -1,6 +1,5 @@
-//! The runs of a connector, and the position of its schedule. The leader makes the decisions and logs them as steps in
-//! a command's `Origin`. Revisions, epochs and outcomes do not depend on these steps, so they are the same on a node
-//! that ignores the steps.
+//! The runs of a connector, and the position of its schedule. The leader makes the decisions and logs them as steps.
+//! Revisions, epochs and outcomes do not depend on them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,19 +1,18 @@
 //! The copy of a sink's offsets that is saved after each run, because Kafka deletes the offsets of a consumer group that
-//! stays empty. Like runs, it travels in a command's `Origin`, and no revision or outcome depends on it.
+//! stays empty. No revision or outcome depends on it.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use towpath_types::ConnectorName;
 
-use crate::{ClusterState, Command, Origin};
+use crate::{ClusterState, Origin};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SavedOffsets {
     /// The time of the latest offset alteration or run start that the copy reflects. A copy never replaces a newer
-    /// copy. This is a time because a counter would differ between replicas: a node of an earlier release records no
-    /// alterations.
+    /// copy.
     pub as_of_ms: u64,
     /// The value of `consumer.override.group.id` that the offsets belong to.
     pub group: Option<String>,
@@ -36,19 +35,18 @@ pub struct SaveOffsets {
 }
 
 impl ClusterState {
-    /// Stores the offsets that `origin` carries, and clears the saved offsets if the command altered the connector's
-    /// offsets. Call this after the command has been applied.
-    pub(crate) fn record_saved_offsets(&mut self, command: &Command, origin: &Origin) {
-        if let Command::AlterOffsets { connector, .. } = command
-            && let Some(saved) = self.saved_offsets_mut(connector)
-        {
+    /// Clears the saved offsets of a connector whose offsets have been altered.
+    pub(crate) fn clear_saved_offsets(&mut self, connector: &ConnectorName, origin: &Origin) {
+        if let Some(saved) = self.saved_offsets_mut(connector) {
             *saved = Some(Arc::new(SavedOffsets {
                 as_of_ms: origin.at_ms,
                 ..SavedOffsets::default()
             }));
         }
-        if let Some(save) = &origin.save_offsets
-            && let Some(saved) = self.saved_offsets_mut(&save.connector)
+    }
+
+    pub(crate) fn save_offsets(&mut self, save: &SaveOffsets) {
+        if let Some(saved) = self.saved_offsets_mut(&save.connector)
             && saved.as_deref().map_or(0, |saved| saved.as_of_ms) <= save.offsets.as_of_ms
         {
             *saved = Some(Arc::clone(&save.offsets));

@@ -10,10 +10,10 @@ use crate::events::Events;
 use crate::index::Index;
 use crate::losses::DeletedLosses;
 use crate::parts::Unfinished;
-use crate::persisted::{self, DecodeError};
+use crate::persisted::{self, DecodeError, FormatVersion, Snapshot};
 use crate::{
     ClusterIdentity, Connector, KafkaOffsets, Leaving, LoggerSetting, SourceOffset, SourceOffsets,
-    SourcePartition, Unit, Verifications, Worker,
+    SourcePartition, Unit, Verifications, Worker, previous_release,
 };
 
 /// The complete state of the control plane. After creation, only [`ClusterState::apply`] changes it.
@@ -53,7 +53,7 @@ pub(crate) struct Tables {
     /// The expiry of each used token, in seconds since the Unix epoch, by token id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) used_join_tokens: BTreeMap<String, u64>,
-    /// The parts received so far of a split command.
+    /// The parts received so far of a split change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unfinished: Option<Unfinished>,
     #[serde(default, skip_serializing_if = "ClusterIdentity::is_unknown")]
@@ -104,7 +104,7 @@ impl ClusterState {
         state
     }
 
-    /// Returns the revision of the last change. Rejected commands and no-ops do not raise it.
+    /// Returns the revision of the last change. One that is rejected or has no effect does not raise it.
     pub fn revision(&self) -> Revision {
         self.tables.revision
     }
@@ -126,8 +126,7 @@ impl ClusterState {
         self.index.failure_changes
     }
 
-    /// Returns the cluster's identity. Changing it does not raise the revision: see
-    /// [`Command::set_identity`](crate::Command::set_identity).
+    /// Returns the cluster's identity. Changing it does not raise the revision.
     pub fn identity(&self) -> &ClusterIdentity {
         &self.tables.identity
     }
@@ -139,16 +138,23 @@ impl ClusterState {
 
     /// Serializes the state in the format in which snapshots are stored and sent.
     pub fn encode(&self) -> Vec<u8> {
-        persisted::encode(&self.tables)
+        if self.protocol() == previous_release::PROTOCOL {
+            return previous_release::snapshot(&self.tables);
+        }
+        persisted::encode(&Snapshot {
+            version: FormatVersion,
+            state: &self.tables,
+        })
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let tables: Tables = persisted::decode(bytes, "snapshot of the cluster state")?;
+        let snapshot: Snapshot<Tables> = persisted::decode(bytes, "snapshot of the cluster state")?;
+        let tables = snapshot.state;
         let index = Index::from_tables(&tables);
         Ok(Self { tables, index })
     }
 
-    /// Returns the revision that the current command will produce, and the epoch for the runs that it starts.
+    /// Returns the revision that the current change will produce, and the epoch for the runs that it starts.
     pub(crate) fn next(&self) -> (Revision, Epoch) {
         let next = self.tables.revision.get() + 1;
         (Revision(next), Epoch(next))

@@ -1,5 +1,5 @@
-//! The verifications of a source, and the position of its schedule. Like runs, they are logged as steps in a command's
-//! `Origin`, and no revision or outcome depends on them. They hold counts and table names, never keys or values.
+//! The verifications of a source, and the position of its schedule. No revision or outcome depends on them. They hold
+//! counts and table names, never keys or values.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use towpath_raft::{ClusterStore, MemoryStore, Reads as _, StoreError, StoreMetrics};
 use towpath_server::Chain;
-use towpath_state::{ClusterState, Command, Origin, Outcome};
+use towpath_state::{Change, ClusterState, Origin, Outcome};
 use towpath_types::{ConnectorName, Revision};
 
 use super::{OffsetFile, OffsetFileError};
@@ -41,11 +41,11 @@ impl OffsetFileStore {
         Ok(Self { shared })
     }
 
-    async fn write(&self, command: Command, origin: Option<Origin>) -> Result<Outcome, StoreError> {
-        let concerned: BTreeSet<ConnectorName> = command.changes_offsets_of().into_iter().cloned().collect();
+    async fn write(&self, change: Change, origin: Option<Origin>) -> Result<Outcome, StoreError> {
+        let concerned: BTreeSet<ConnectorName> = change.changes_offsets_of().into_iter().cloned().collect();
         let outcome = match origin {
-            Some(origin) => self.shared.memory.propose_from(command, origin).await?,
-            None => self.shared.memory.propose(command).await?,
+            Some(origin) => self.shared.memory.propose_from(change, origin).await?,
+            None => self.shared.memory.propose(change).await?,
         };
         if outcome.is_ok() && !concerned.is_empty() {
             // Save even if the state did not change: this may be the retry of a change whose write failed.
@@ -88,12 +88,12 @@ fn not_durable(error: &(dyn Error + 'static)) -> StoreError {
 impl ClusterStore for OffsetFileStore {
     /// Returns [`StoreError::NotDurable`] if an offset change cannot be written. The change stays in memory and is
     /// written with the next offset change of any connector, or at shutdown.
-    async fn propose(&self, command: Command) -> Result<Outcome, StoreError> {
-        self.write(command, None).await
+    async fn propose(&self, change: Change) -> Result<Outcome, StoreError> {
+        self.write(change, None).await
     }
 
-    async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, StoreError> {
-        self.write(command, Some(origin)).await
+    async fn propose_from(&self, change: Change, origin: Origin) -> Result<Outcome, StoreError> {
+        self.write(change, Some(origin)).await
     }
 
     async fn ensure_linearizable(&self) -> Result<(), StoreError> {

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use towpath_raft::{ClusterStore as _, Reads as _, StoreError};
 use towpath_state::{
-    Assignment, Command, Detail, Expect, OffsetChange, OffsetCommit, Outcome, Registration, Replaces,
-    Reporter,
+    Assignment, Change, Detail, Expect, OffsetChange, OffsetCommit, Outcome, Registration, Replaces, Reporter,
 };
 use towpath_types::{ConnectorKind, Epoch, Protocol, TargetState, UnitId};
 
@@ -34,7 +33,7 @@ impl Standalone {
         Self { store, file, folder }
     }
 
-    async fn must(&self, command: Command) -> Detail {
+    async fn must(&self, command: Change) -> Detail {
         self.store.propose(command).await.unwrap().unwrap().detail
     }
 
@@ -49,7 +48,7 @@ impl Standalone {
         partition: &str,
         offset: Option<&str>,
     ) -> Result<Outcome, StoreError> {
-        let command = Command::AlterOffsets {
+        let command = Change::AlterOffsets {
             connector: name(connector),
             changes: vec![change(partition, offset)],
             in_kafka: Vec::new(),
@@ -84,14 +83,16 @@ fn name(text: &str) -> ConnectorName {
     ConnectorName::new(text).unwrap()
 }
 
-fn put(connector: &str, initial_state: TargetState) -> Command {
-    Command::PutConnector {
+fn put(connector: &str, initial_state: TargetState) -> Change {
+    Change::PutConnector {
         name: name(connector),
         config: std::sync::Arc::default(),
         kind: ConnectorKind::Source,
         expect: Expect::MustNotExist,
         initial_state,
         implementation: None,
+        user_state: None,
+        difference: None,
     }
 }
 
@@ -118,7 +119,7 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
         session: "s1".into(),
     };
     standalone
-        .must(Command::RegisterWorker(Registration {
+        .must(Change::RegisterWorker(Registration {
             worker: from.worker.clone(),
             session: from.session.clone(),
             resumes: None,
@@ -134,11 +135,11 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
         .await;
     standalone.must(put(connector, TargetState::Running)).await;
 
-    let assign = |unit| {
-        Command::assign(vec![Assignment {
+    let assign = |unit| Change::AssignUnits {
+        assignments: vec![Assignment {
             unit,
             worker: from.worker.clone(),
-        }])
+        }],
     };
     let epoch_of = |unit: &UnitId| {
         standalone
@@ -149,7 +150,7 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
     let instance = UnitId::Connector(name(connector));
     standalone.must(assign(instance.clone())).await;
     standalone
-        .must(Command::PutTaskConfigs {
+        .must(Change::PutTaskConfigs {
             from: from.clone(),
             connector: name(connector),
             epoch: epoch_of(&instance),
@@ -167,7 +168,7 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
 async fn acknowledged_commit_is_persisted_and_stale_commit_is_not() {
     let standalone = Standalone::new();
     let (from, epoch) = running_task(&standalone, "files").await;
-    let commit = |epoch, position: u32| Command::CommitOffsets {
+    let commit = |epoch, position: u32| Change::CommitOffsets {
         from: from.clone(),
         commits: vec![OffsetCommit {
             unit: UnitId::task(&name("files"), 0),
@@ -215,7 +216,7 @@ async fn java_offset_file_is_loaded_and_updated_in_the_same_format() {
 async fn reset_writes_null_values_like_java() {
     let standalone = Standalone::with(RECORDED);
     standalone.stopped("json-src").await;
-    let reset = Command::ResetOffsets {
+    let reset = Change::ResetOffsets {
         connector: name("json-src"),
         in_kafka: Vec::new(),
     };

@@ -1,12 +1,12 @@
-//! Tests of very large commands.
+//! Tests of very large changes.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::time::Instant;
-use towpath_raft::{ClusterStore, MAX_COMMAND_BYTES, Reads as _, StoreError, command_bytes};
-use towpath_state::{Command, HeldUnit, Registration, Replaces, Reporter};
+use towpath_raft::{ClusterStore, MAX_CHANGE_BYTES, Reads as _, StoreError};
+use towpath_state::{Change, HeldUnit, Registration, Replaces, Reporter};
 use towpath_types::{ConnectorConfig, ConnectorName, Epoch, Protocol, UnitId};
 
 use crate::group::Group;
@@ -14,7 +14,7 @@ use crate::support::{config, must_put, open, open_with, put, value, wait_until};
 
 const MEGABYTE: usize = 1024 * 1024;
 
-/// The latency limit for a small write. Sending one part of a large command takes about 20 ms, and all 12 MB 750 ms.
+/// The latency limit for a small write. Sending one part of a large change takes about 20 ms, and all 12 MB 750 ms.
 const SLOWEST: Duration = Duration::from_millis(100);
 
 fn long(bytes: usize) -> String {
@@ -44,7 +44,7 @@ async fn run_instance(store: &dyn ClusterStore, connector: &str) -> (Reporter, E
         plugins: Vec::new(),
         held: vec![HeldUnit { unit, epoch }],
     };
-    let registered = store.propose(Command::RegisterWorker(registration)).await;
+    let registered = store.propose(Change::RegisterWorker(registration)).await;
     registered.unwrap().unwrap();
     (from, epoch)
 }
@@ -66,15 +66,15 @@ async fn large_task_config_command_does_not_stall_the_group() {
     let term = store.metrics().borrow().term;
     let configs = task_configs(3_000, 4_096);
     let connector = ConnectorName::new("large").unwrap();
-    let command = Command::PutTaskConfigs {
+    let change = Change::PutTaskConfigs {
         from,
         connector,
         epoch,
         configs: configs.clone(),
     };
-    assert!(command_bytes(&command) > 12_000_000);
+    assert!(serde_json::to_vec(&change).unwrap().len() > 12_000_000);
     let written = async {
-        store.propose(command).await.unwrap().unwrap();
+        store.propose(change).await.unwrap().unwrap();
     };
     let (mut slowest, mut count) = (Duration::ZERO, 0);
     let neighbours = async {
@@ -106,16 +106,16 @@ async fn large_task_config_command_does_not_stall_the_group() {
 async fn command_is_accepted_up_to_the_size_limit_and_rejected_above_it() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
-    let text = "x".repeat(MAX_COMMAND_BYTES - 300);
+    let text = "x".repeat(MAX_CHANGE_BYTES - 300);
     must_put(&store, "orders", &text).await;
     assert!(value(&store, "orders") == Some(text));
-    let refused = store.propose(put("orders", &"x".repeat(MAX_COMMAND_BYTES))).await;
+    let refused = store.propose(put("orders", &"x".repeat(MAX_CHANGE_BYTES))).await;
     let refused = refused.unwrap_err();
     assert!(
         matches!(
             refused,
             StoreError::TooLarge {
-                limit: MAX_COMMAND_BYTES,
+                limit: MAX_CHANGE_BYTES,
                 ..
             }
         ),

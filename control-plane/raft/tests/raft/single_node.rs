@@ -27,7 +27,7 @@ async fn proposal_is_applied_and_returns_its_outcome() {
         );
         assert_eq!(*revision.borrow_and_update(), Revision(1));
         let name = ConnectorName::new("unknown").unwrap();
-        let delete = towpath_state::Command::DeleteConnector { name: name.clone() };
+        let delete = towpath_state::Change::delete(name.clone());
         let refused = store.propose(delete).await.unwrap();
         assert_eq!(refused, Err(ApplyError::ConnectorNotFound { connector: name }));
         assert!(!revision.has_changed().unwrap(), "a refusal changes nothing");

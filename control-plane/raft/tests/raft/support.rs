@@ -1,11 +1,11 @@
-//! Test helpers for building commands and waiting for a condition.
+//! Test helpers for building changes and waiting for a condition.
 
 use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Member, RaftConfig, RaftStore, Reads as _};
-use towpath_state::{Command, Expect};
+use towpath_state::{Change, Expect};
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, NodeId, TargetState};
 
 /// How long to wait for a condition.
@@ -47,17 +47,19 @@ pub(crate) fn wait_for_unlock(dir: &Path) {
     }
 }
 
-pub(crate) fn put(name: &str, value: &str) -> Command {
+pub(crate) fn put(name: &str, value: &str) -> Change {
     let config: ConnectorConfig = [("connector.class", "FileSource"), ("value", value)]
         .into_iter()
         .collect();
-    Command::PutConnector {
+    Change::PutConnector {
         name: ConnectorName::new(name).unwrap(),
         config: config.into(),
         kind: ConnectorKind::Source,
         expect: Expect::Any,
         initial_state: TargetState::Running,
         implementation: None,
+        user_state: None,
+        difference: None,
     }
 }
 

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 use towpath_raft::{ClusterStore as _, RaftConfig, Reads as _};
-use towpath_state::{ClusterState, Command, Origin, RunOutcome};
+use towpath_state::{Change, ClusterState, Origin, RunOutcome};
 use towpath_types::{Protocol, TargetState};
 use towpath_wire::v1::raft_peers_client::RaftPeersClient;
 use towpath_wire::v1::raft_peers_server::{RaftPeers, RaftPeersServer};
@@ -123,7 +123,7 @@ async fn every_node_records_events() {
     let leader = group.store(group.leader().await);
     let origin = Origin {
         at_ms: 1_795_377_109_392,
-        ..Origin::default()
+        by: None,
     };
     leader
         .propose_from(put("orders", "1"), origin)
@@ -196,7 +196,7 @@ async fn node_of_the_previous_release_cannot_join_after_the_protocol_has_risen()
     let store = group.store(1);
     let to = Protocol::CURRENT;
     store
-        .propose(Command::RaiseProtocol { to })
+        .propose(Change::RaiseProtocol { to })
         .await
         .unwrap()
         .unwrap();
@@ -221,7 +221,7 @@ async fn protocol_survives_a_restart_from_the_log_and_from_a_snapshot() {
     must_put(&store, "before", "1").await;
     let to = Protocol::CURRENT;
     store
-        .propose(Command::RaiseProtocol { to })
+        .propose(Change::RaiseProtocol { to })
         .await
         .unwrap()
         .unwrap();

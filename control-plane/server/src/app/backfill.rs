@@ -13,7 +13,7 @@ use towpath_raft::Reads as _;
 use towpath_rest::backfill::{
     BackfillRequest, NATIVE_KEY, SIGNALS, drops_slot_on_stop, reasons, retain_current,
 };
-use towpath_state::{Connector, Notice, Origin, PendingBackfill, RunStep};
+use towpath_state::{Connector, Notice, PendingBackfill, RunStep, TargetUpdate};
 use towpath_types::{Chain, ConnectorConfig, ConnectorName, TargetState};
 use towpath_wire::v1;
 use towpath_wire::v1::change_offsets::Change;
@@ -26,7 +26,7 @@ use super::{App, Node, OffsetRequest};
 use crate::clock::now_ms;
 use crate::error::ApiError;
 use crate::guard::Permit;
-use crate::runs::{Decision, TargetChange};
+use crate::runs::TargetChange;
 
 /// How often the leader looks for stored requests that no task is working on.
 const RESUME_INTERVAL: Duration = Duration::from_secs(1);
@@ -194,16 +194,11 @@ impl App {
         self.node.backfills.connectors().insert(name.to_owned(), false);
         let pending = self.pending_backfill(&connector, signal);
         // `by_run` keeps the user's state of a connector with a schedule.
-        let stop = Decision {
-            connector: known,
-            target: Some(TargetChange::by_run(&connector, TargetState::Stopped)),
-            steps: Vec::new(),
-        };
-        let origin = Origin {
+        let stop = TargetUpdate {
             backfill: Some(Arc::clone(&pending)),
-            ..self.origin(None)
+            ..TargetChange::by_run(&connector, TargetState::Stopped).into_update(known, Vec::new())
         };
-        let stopped = self.propose_target(stop, origin).await;
+        let stopped = self.propose_target(stop).await;
         drop(exclusive);
 
         let stored = match stopped {
@@ -392,8 +387,6 @@ impl App {
             Err(ApiError::ConnectorNotFound(_)) => return Ok(TargetState::Stopped),
             found => found?,
         };
-        // Look up a user's change in memory, because the stored request is not logged while an older node is a member,
-        // and so cannot show the change.
         let is_changed_by_user = self.node.backfills.connectors().get(name) == Some(&true);
         if is_changed_by_user || connector.target != TargetState::Stopped {
             return Ok(connector.target);
@@ -401,16 +394,12 @@ impl App {
 
         // A new run replaces the cancelled one. Otherwise, a connector without a schedule would never stop again.
         let new_run = |number| vec![RunStep::End { number }, RunStep::Start { scheduled_ms: None }];
-        let restore = Decision {
-            connector: known,
-            target: Some(TargetChange::by_run(&connector, target)),
-            steps: cancelled_run.map(new_run).unwrap_or_default(),
-        };
-        let origin = Origin {
+        let steps = cancelled_run.map(new_run).unwrap_or_default();
+        let restore = TargetUpdate {
             notices: Vec::from_iter(notice),
-            ..self.origin(None)
+            ..TargetChange::by_run(&connector, target).into_update(known, steps)
         };
-        self.propose_target(restore, origin).await.map(|()| target)
+        self.propose_target(restore).await.map(|()| target)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Exchanges a single-use join token for a certificate.
 
 use http::StatusCode;
-use towpath_state::{ApplyError, Command};
+use towpath_state::{ApplyError, Change};
 use towpath_transport::{JoinToken, unix_seconds};
 
 use super::{App, unexpected};
@@ -27,7 +27,7 @@ impl App {
             .map_err(|error| self.refused(error))?;
 
         match self
-            .propose(Command::UseJoinToken {
+            .propose(Change::UseJoinToken {
                 id: token.id,
                 expires_s: token.expires,
                 at_s: now,

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use towpath_raft::Reads as _;
 use towpath_rest::events::{COPY_RETAINED, SLOT_RETAINED};
-use towpath_state::{ApplyError, Command, ConfigRevision, Connector, Detail, Expect, Notice, Origin};
-use towpath_types::previous_release::LATEST_BEHAVIOR_VERSION;
+use towpath_state::{ApplyError, Change, ConfigRevision, Connector, Detail, Expect, Notice};
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 use towpath_wire::v1;
 
@@ -172,13 +171,10 @@ impl App {
         let retained = [(SLOT_RETAINED, slot.clone()), (COPY_RETAINED, copy)].into_iter();
         let notices =
             retained.filter_map(|(kind, advice)| Some(Notice::for_connector(kind, &known, advice?)));
-        let origin = Origin {
-            notices: notices.collect(),
-            ..self.origin(None)
-        };
+        let notices = notices.collect();
 
         match self
-            .propose_from(Command::DeleteConnector { name: known }, origin)
+            .propose(Change::DeleteConnector { name: known, notices })
             .await?
         {
             Ok(_) => {
@@ -231,22 +227,18 @@ impl App {
         });
 
         let initial = TargetChange::at_creation(&valid.config, requested);
-        let command = Command::PutConnector {
+        let change = Change::PutConnector {
             name: valid.name.clone(),
             config: Arc::clone(&valid.config),
             kind: valid.kind,
             expect,
             initial_state: initial.target,
             implementation: valid.implementation,
-        };
-        let origin = Origin {
-            keeps_history: true,
-            behavior_version: Some(LATEST_BEHAVIOR_VERSION),
             user_state: initial.user_state,
-            ..self.origin(difference)
+            difference,
         };
 
-        let outcome = self.propose_from(command, origin).await?;
+        let outcome = self.propose(change).await?;
         self.record_claims(&valid);
         self.release_claims(claims);
         self.release_quota(quota);

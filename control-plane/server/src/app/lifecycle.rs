@@ -1,12 +1,12 @@
 //! Pause, resume, stop, restart.
 
 use towpath_raft::Reads as _;
-use towpath_state::{ApplyError, ClusterState, Command, Detail, Origin, RestartFilter, RestartScope};
+use towpath_state::{ApplyError, Change, ClusterState, Detail, RestartFilter, RestartScope, TargetUpdate};
 use towpath_types::{ConnectorName, TargetState, TaskNumber, UnitState};
 
 use super::{App, StatusView, unexpected};
 use crate::error::ApiError;
-use crate::runs::{Decision, Repetition, TargetChange};
+use crate::runs::{Repetition, TargetChange};
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RestartOptions {
@@ -43,18 +43,13 @@ impl App {
             return Ok(());
         };
         self.node.backfills.note_user_change(name);
-        let decision = Decision {
-            connector: known,
-            target: Some(change),
-            steps: Vec::new(),
-        };
-        self.propose_target(decision, self.origin(None)).await
+        self.propose_target(change.into_update(known, Vec::new())).await
     }
 
     /// Changes a connector's target state. The caller holds `target_changes`.
-    pub(super) async fn propose_target(&self, decision: Decision, origin: Origin) -> Result<(), ApiError> {
-        let name = decision.connector.clone();
-        let is_stop = (decision.target).is_some_and(|change| change.target == TargetState::Stopped);
+    pub(super) async fn propose_target(&self, update: TargetUpdate) -> Result<(), ApiError> {
+        let name = update.name.clone();
+        let is_stop = update.target == TargetState::Stopped;
         if is_stop {
             let claims = &self.node.directory.claims;
             let store = &self.node.store;
@@ -66,8 +61,7 @@ impl App {
             .store
             .read_local(|state| is_stop_unconfirmed(state, &name));
 
-        let (command, origin) = decision.into_command(origin);
-        match self.propose_from(command, origin).await? {
+        match self.propose(Change::SetTargetState(update)).await? {
             // A failed instance reports nothing, so it must restart to reach STOPPED.
             Ok(_) if is_stop => self.restart_instance(name, RestartFilter::OnlyFailed).await,
             // Restart the instance, because the stop has removed the tasks, and an instance that never learns of the
@@ -81,9 +75,9 @@ impl App {
 
     async fn restart_instance(&self, name: ConnectorName, filter: RestartFilter) -> Result<(), ApiError> {
         let scope = RestartScope::Connector;
-        let command = Command::RestartUnits { name, scope, filter };
+        let change = Change::RestartUnits { name, scope, filter };
         // No origin: the user did not request a restart, so no event is recorded.
-        let outcome = self.node.store.propose(command).await?;
+        let outcome = self.node.store.propose(change).await?;
         match outcome {
             // The connector may have been deleted concurrently.
             Ok(_) | Err(ApplyError::ConnectorNotFound { .. }) => Ok(()),
@@ -146,10 +140,7 @@ impl App {
         scope: RestartScope,
         filter: RestartFilter,
     ) -> Result<Detail, ApiError> {
-        match self
-            .propose(Command::RestartUnits { name, scope, filter })
-            .await?
-        {
+        match self.propose(Change::RestartUnits { name, scope, filter }).await? {
             Ok(applied) => Ok(applied.detail),
             Err(ApplyError::ConnectorNotFound { connector }) => {
                 Err(ApiError::NothingToRestart(connector.into()))

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use http::StatusCode;
 use towpath_raft::{GroupMember, Member};
-use towpath_state::{ClusterIdentity, Command};
+use towpath_state::{Change, ClusterIdentity};
 use towpath_types::{NodeId, Revision};
 
 use super::{App, unexpected};
@@ -47,7 +47,7 @@ impl App {
     /// Changes the cluster's identity. Workers that no longer match are disconnected at their next heartbeat.
     pub(crate) async fn set_identity(&self, change: ClusterIdentity) -> Result<ClusterIdentity, ApiError> {
         let _exclusive = self.node.directory.identity_change.lock().await;
-        self.propose(Command::set_identity(change))
+        self.propose(Change::SetIdentity(change))
             .await?
             .map_err(unexpected)?;
         let identity = self.identity().await?;

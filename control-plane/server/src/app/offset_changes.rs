@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::time::Instant;
-use towpath_state::{ApplyError, ClusterState, Command, LossChange, LossStep, SaveOffsets, SavedOffsets};
+use towpath_state::{ApplyError, Change, ClusterState, LossChange, LossStep, SaveOffsets, SavedOffsets};
 use towpath_types::{Chain, ConnectorKind, ConnectorName};
 use towpath_wire::v1;
-use towpath_wire::v1::change_offsets::Change;
+use towpath_wire::v1::change_offsets::Change as Operation;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
@@ -71,9 +71,9 @@ impl App {
         };
         let is_reset = !matches!(request, OffsetRequest::Alter(_));
         let (change, done) = match request {
-            OffsetRequest::Alter(changes) => (Change::Alter(v1::OffsetChanges { changes }), "altered"),
-            OffsetRequest::Reset => (Change::Reset(v1::ResetOffsets {}), "reset"),
-            OffsetRequest::ResetTarget => (Change::Alter(v1::OffsetChanges::default()), "reset"),
+            OffsetRequest::Alter(changes) => (Operation::Alter(v1::OffsetChanges { changes }), "altered"),
+            OffsetRequest::Reset => (Operation::Reset(v1::ResetOffsets {}), "reset"),
+            OffsetRequest::ResetTarget => (Operation::Alter(v1::OffsetChanges::default()), "reset"),
         };
 
         let question = v1::ChangeOffsets {
@@ -108,10 +108,9 @@ impl App {
         Ok(message)
     }
 
-    /// Records the event for a sink's offset change, since sink offsets are not stored in the control plane. Proposes
-    /// an empty `AlterOffsets` instead of a reset, to preserve any offsets left by an earlier source with the same
-    /// name. The command also replaces the `saved` offsets with the `unchanged` ones, and removes the notes with
-    /// the `outdated_notes` prefixes. If it does either, it must not fail.
+    /// Records the event for a sink's offset change, since sink offsets are not stored in the control plane. Also
+    /// replaces the `saved` offsets with the `unchanged` ones, and removes the notes with the `outdated_notes`
+    /// prefixes. If it does either, it must not fail.
     async fn note_change(
         &self,
         connector: ConnectorName,
@@ -119,31 +118,28 @@ impl App {
         mut unchanged: SavedOffsets,
         outdated_notes: &[&str],
     ) -> Result<(), ApiError> {
-        let mut origin = self.origin(None);
+        let origin = self.origin();
         let is_only_event = saved.topics.is_empty() && outdated_notes.is_empty();
-        origin
-            .losses
-            .extend(outdated_notes.iter().map(|&prefix| LossChange {
-                connector: connector.clone(),
-                step: LossStep::RemoveNotes {
-                    prefix: prefix.to_owned(),
-                },
-            }));
+        let losses = outdated_notes.iter().map(|&prefix| LossChange {
+            connector: connector.clone(),
+            step: LossStep::RemoveNotes {
+                prefix: prefix.to_owned(),
+            },
+        });
+        let losses = losses.collect();
 
-        if !unchanged.topics.is_empty() {
-            unchanged.as_of_ms = origin.at_ms;
-            origin.save_offsets = Some(SaveOffsets {
-                connector: connector.clone(),
-                offsets: Arc::new(unchanged),
-            });
-        }
+        unchanged.as_of_ms = origin.at_ms;
+        let save = (!unchanged.topics.is_empty()).then(|| SaveOffsets {
+            connector: connector.clone(),
+            offsets: Arc::new(unchanged),
+        });
 
-        let command = Command::AlterOffsets {
+        let change = Change::AlterSinkOffsets {
             connector,
-            changes: Vec::new(),
-            in_kafka: Vec::new(),
+            save,
+            losses,
         };
-        let noted = match self.propose_from(command, origin).await {
+        let noted = match self.propose_from(change, origin).await {
             Ok(outcome) => outcome.map(drop).map_err(error_of),
             Err(error) => Err(error),
         };
@@ -184,11 +180,11 @@ impl App {
         answer: v1::OffsetsChanged,
     ) -> Result<(), ApiError> {
         let in_kafka = answer.in_kafka;
-        let command = if is_reset {
-            Command::ResetOffsets { connector, in_kafka }
+        let change = if is_reset {
+            Change::ResetOffsets { connector, in_kafka }
         } else {
             let changes = answer.changes.into_iter().map(offset_change);
-            Command::AlterOffsets {
+            Change::AlterOffsets {
                 connector,
                 changes: changes
                     .collect::<Result<_, _>>()
@@ -196,7 +192,7 @@ impl App {
                 in_kafka,
             }
         };
-        match self.propose(command).await? {
+        match self.propose(change).await? {
             Ok(_) => Ok(()),
             Err(refusal) => {
                 tracing::warn!(error = %Chain(&refusal), "offsets were changed in Kafka only: the connector was started meanwhile");

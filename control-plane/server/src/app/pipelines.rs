@@ -48,7 +48,7 @@ impl Node {
 
 impl App {
     /// Runs a change after the earlier ones of this pipeline. Once it has begun, it finishes even if the client
-    /// disconnects, because it consists of several commands.
+    /// disconnects, because it consists of several changes.
     pub(crate) async fn in_turn<T: Send + 'static, F>(
         &self,
         name: &str,

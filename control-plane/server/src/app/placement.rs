@@ -2,7 +2,7 @@
 
 use clap::ValueEnum as _;
 use http::StatusCode;
-use towpath_state::{Autoscaling, ClusterState, Command, Pin, Revocation, Usage};
+use towpath_state::{Autoscaling, Change, ClusterState, Pin, Revocation, Usage};
 use towpath_types::{TaskNumber, UnitId, WorkerId};
 use towpath_wire::v1;
 
@@ -67,7 +67,9 @@ impl App {
             reason: format!("{user} pinned it to this worker").into(),
         });
 
-        self.propose(Command::pin(unit, pin)).await?.map_err(unexpected)?;
+        self.propose(Change::SetPin { unit, pin })
+            .await?
+            .map_err(unexpected)?;
         // Wake the reconcile loop. A pin raises no revision, so the loop would otherwise notice it only in its next
         // round.
         self.node.directory.notify();
@@ -106,8 +108,8 @@ impl App {
         };
 
         self.read(|state| {
-            let commands = placement.dry_run(state, &directory.plannable_workers(state), balance);
-            let moves: Vec<&Revocation> = revocations(&commands).collect();
+            let changes = placement.dry_run(state, &directory.plannable_workers(state), balance);
+            let moves: Vec<&Revocation> = revocations(&changes).collect();
             let units = || state.workers().keys().flat_map(|worker| state.units_of(worker));
             let tasks = units().filter(|unit| unit.task_number().is_some());
             let workers = state.workers().keys();

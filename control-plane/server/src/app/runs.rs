@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use towpath_raft::Reads as _;
-use towpath_state::{ApplyError, ClusterState, Run, RunStep};
+use towpath_state::{ApplyError, Change, ClusterState, Run, RunStep};
 use towpath_types::{ConnectorConfig, ErrorCode, TargetState};
 use towpath_wire::v1;
 
@@ -10,7 +10,7 @@ use super::events::{signed, wire_caller};
 use super::{App, unexpected};
 use crate::clock::now_ms;
 use crate::error::ApiError;
-use crate::runs::{Decision, Progress, TargetChange, next_run_ms, settings_of};
+use crate::runs::{Progress, TargetChange, next_run_ms, settings_of};
 
 impl App {
     pub(crate) async fn start_run(&self, name: &str) -> Result<v1::Run, ApiError> {
@@ -35,13 +35,8 @@ impl App {
             .with_code(ErrorCode::RunRejected));
         }
 
-        let decision = Decision {
-            connector,
-            target: Some(change),
-            steps: vec![RunStep::Start { scheduled_ms: None }],
-        };
-        let (command, origin) = decision.into_command(self.origin(None));
-        match self.propose_from(command, origin).await? {
+        let update = change.into_update(connector, vec![RunStep::Start { scheduled_ms: None }]);
+        match self.propose(Change::SetTargetState(update)).await? {
             Ok(_) => {}
             Err(ApplyError::ConnectorNotFound { .. }) => return Err(not_found()),
             Err(other) => return Err(unexpected(other)),

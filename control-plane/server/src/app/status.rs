@@ -1,6 +1,6 @@
 //! The last reported status of connectors and tasks, and the topics that they have used.
 
-use towpath_state::{Command, UnitStatus};
+use towpath_state::{Change, UnitStatus};
 use towpath_types::{ConnectorName, TaskNumber};
 
 use super::{App, StatusView, unexpected};
@@ -43,7 +43,7 @@ impl App {
         let Ok(connector) = ConnectorName::new(name) else {
             return Ok(());
         };
-        self.propose(Command::ResetTopics { connector })
+        self.propose(Change::ResetTopics { connector })
             .await?
             .map_err(unexpected)?;
         self.forget_topics(name).await;

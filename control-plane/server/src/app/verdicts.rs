@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use http::StatusCode;
-use towpath_state::{ClusterState, Command, Difference, KeyChange, LossChange, LossStep, Notice, Origin};
+use towpath_state::{Change, ClusterState, Difference, KeyChange, LossChange, LossStep, Notice};
 use towpath_types::ConnectorName;
 use towpath_types::copy::row_key;
 use towpath_wire::v1;
@@ -92,19 +92,17 @@ impl App {
             ids,
             verification: None,
         };
-        let origin = Origin {
-            notices: changes.iter().map(notice).collect(),
-            losses: vec![LossChange { connector, step }],
-            ..self.origin(None)
+        let notices = changes.iter().map(notice).collect();
+        let clear = Change::Losses {
+            changes: vec![LossChange { connector, step }],
+            notices,
         };
 
         self.permit.note_difference(|| Difference {
             changes,
             ..Difference::default()
         });
-        self.propose_from(Command::no_op(), origin)
-            .await?
-            .map_err(unexpected)?;
+        self.propose(clear).await?.map_err(unexpected)?;
         Ok(count)
     }
 

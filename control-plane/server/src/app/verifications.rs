@@ -6,8 +6,8 @@ use std::sync::Arc;
 use http::StatusCode;
 use towpath_raft::Reads as _;
 use towpath_state::{
-    ClusterState, Command, Difference, KeyChange, Origin, Verification, VerificationChange,
-    VerificationOutcome, VerificationRequest, VerificationResult, VerificationStep, VerifiedTables,
+    Change, ClusterState, Difference, KeyChange, Verification, VerificationChange, VerificationOutcome,
+    VerificationRequest, VerificationResult, VerificationStep, VerifiedTables,
 };
 use towpath_types::{ConnectorConfig, ConnectorName, ErrorCode};
 use towpath_wire::v1;
@@ -192,11 +192,11 @@ impl App {
 
     async fn propose_verification_step(&self, name: &str, step: VerificationStep) -> Result<(), ApiError> {
         let connector = ConnectorName::new(name).map_err(|_| ApiError::ConnectorNotFound(name.to_owned()))?;
-        let origin = Origin {
-            verifications: vec![VerificationChange { connector, step }],
-            ..self.origin(None)
+        let change = Change::Verifications {
+            changes: vec![VerificationChange { connector, step }],
+            losses: Vec::new(),
         };
-        self.propose_from(Command::no_op(), origin).await.map(drop)
+        self.propose(change).await.map(drop)
     }
 
     /// Masks the sink's name, and the reason that may describe it, for a caller who may not view the sink.

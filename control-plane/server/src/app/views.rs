@@ -234,7 +234,7 @@ impl ListedConnector {
 mod tests {
     use std::collections::BTreeMap;
 
-    use towpath_state::{Assignment, Command, Expect, Plugin, Registration, Replaces, Reporter, UnitReport};
+    use towpath_state::{Assignment, Change, Expect, Plugin, Registration, Replaces, Reporter, UnitReport};
     use towpath_types::{Epoch, PluginKind, Protocol, SessionId};
 
     use super::*;
@@ -261,8 +261,8 @@ mod tests {
             version: None,
         };
         let config: ConnectorConfig = [("connector.class", "FileSource")].into_iter().collect();
-        let commands = [
-            Command::RegisterWorker(Registration {
+        let changes = [
+            Change::RegisterWorker(Registration {
                 worker: worker.clone(),
                 session: session.clone(),
                 resumes: None,
@@ -275,21 +275,25 @@ mod tests {
                 plugins: vec![plugin],
                 held: Vec::new(),
             }),
-            Command::PutConnector {
+            Change::PutConnector {
                 name: name.clone(),
                 config: Arc::new(config),
                 kind: ConnectorKind::Source,
                 expect: Expect::Any,
                 initial_state: TargetState::Running,
                 implementation: None,
+                user_state: None,
+                difference: None,
             },
-            Command::assign(vec![Assignment {
-                unit: unit.clone(),
-                worker: worker.clone(),
-            }]),
+            Change::AssignUnits {
+                assignments: vec![Assignment {
+                    unit: unit.clone(),
+                    worker: worker.clone(),
+                }],
+            },
         ];
-        for command in commands {
-            state.apply(&command).unwrap();
+        for change in changes {
+            state.apply(&change).unwrap();
         }
 
         let from = Reporter {
@@ -299,7 +303,7 @@ mod tests {
         for epoch in 0..10 {
             let reports = vec![report(Epoch(epoch))];
             let from = from.clone();
-            state.apply(&Command::ReportUnitStates { from, reports }).unwrap();
+            state.apply(&Change::ReportUnitStates { from, reports }).unwrap();
         }
         state
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use towpath_state::{ApplyError, ClusterState, Command, EventKind, LiveWorkers, WithoutKafka, Worker};
+use towpath_state::{ApplyError, Change, ClusterState, EventKind, LiveWorkers, WithoutKafka, Worker};
 use towpath_types::{ProcessId, UnitId, UnitState, WorkerId};
 use towpath_wire::v1;
 
@@ -49,12 +49,12 @@ impl App {
         process: Option<ProcessId>,
         draining: bool,
     ) -> Result<(), ApiError> {
-        let command = Command::SetDraining {
+        let change = Change::SetDraining {
             worker: WorkerId::new(name),
             draining,
             process,
         };
-        match self.propose(command).await? {
+        match self.propose(change).await? {
             Ok(_) => Ok(()),
             Err(ApplyError::WorkerNotFound { worker }) => Err(ApiError::WorkerNotFound(worker.into())),
             Err(other) => Err(unexpected(other)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use towpath_state::{
-    Assignment, Command, Connector, Expect, PlacementError, Registration, Replaces, Task, UnitStatus,
+    Assignment, Change, Connector, Expect, PlacementError, Registration, Replaces, Task, UnitStatus,
 };
 use towpath_types::{ConnectorKind, Epoch, Protocol, SessionId, TargetState, UnitState};
 use v1::Severity::{Degraded, Failing, Notice};
@@ -27,8 +27,8 @@ fn name() -> ConnectorName {
 
 /// Returns a state in which the instance of connector `c` is assigned to worker `w`.
 pub(super) fn assigned() -> ClusterState {
-    let commands = [
-        Command::RegisterWorker(Registration {
+    let changes = [
+        Change::RegisterWorker(Registration {
             worker: WorkerId::new("w"),
             session: SessionId::new("s"),
             resumes: None,
@@ -41,23 +41,27 @@ pub(super) fn assigned() -> ClusterState {
             plugins: Vec::new(),
             held: Vec::new(),
         }),
-        Command::PutConnector {
+        Change::PutConnector {
             name: name(),
             config: Arc::default(),
             kind: ConnectorKind::Source,
             expect: Expect::Any,
             initial_state: TargetState::Running,
             implementation: None,
+            user_state: None,
+            difference: None,
         },
-        Command::assign(vec![Assignment {
-            unit: UnitId::Connector(name()),
-            worker: WorkerId::new("w"),
-        }]),
+        Change::AssignUnits {
+            assignments: vec![Assignment {
+                unit: UnitId::Connector(name()),
+                worker: WorkerId::new("w"),
+            }],
+        },
     ];
 
     let mut state = ClusterState::new();
-    for command in commands {
-        state.apply(&command).unwrap();
+    for change in changes {
+        state.apply(&change).unwrap();
     }
     state
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use towpath_state::{
-    ClusterState, Connector, GapScope, LossChange, LossStep, LossText, Losses, Notes, Notice, Origin,
+    Change, ClusterState, Connector, GapScope, LossChange, LossStep, LossText, Losses, Notes, Notice,
     TaskTopics,
 };
 use towpath_types::{ConnectorName, TaskNumber, UnitId, WorkerId};
@@ -13,7 +13,6 @@ use towpath_wire::v1;
 use super::advice::is_cdc_source;
 use super::holds::TRUNCATION;
 use super::{mirrors, omissions};
-use crate::clock::automatic_origin;
 use crate::health::{MAX_TEXT_BYTES, truncated};
 
 /// The maximum length of a cause, code, key, table or topic.
@@ -23,13 +22,13 @@ const GAP_BYTES: usize = 50;
 /// The maximum size of a note's key and value. A larger value removes the note.
 const MAX_NOTE_BYTES: usize = 4096;
 
-/// Returns the origins to log, in order. The epoch is not checked, because a loss is real even if its task has ended.
-pub(crate) fn origins_for_report(
+/// Returns the changes to log, in order. The epoch is not checked, because a loss is real even if its task has ended.
+pub(crate) fn changes_for_report(
     state: &ClusterState,
     worker: &WorkerId,
     unit: &UnitId,
     mut report: v1::GapReport,
-) -> Vec<Origin> {
+) -> Vec<Change> {
     let name = unit.connector_name();
     let task = unit.task_number();
     let Some(connector) = state.connector(name.as_str()) else {
@@ -92,15 +91,15 @@ pub(crate) fn origins_for_report(
     };
     let own = steps
         .into_iter()
-        .map(|step| origin(name, is_detection(&step), step));
+        .map(|step| loss_change(name, is_detection(&step), step));
     let others = passed_on
         .iter()
-        .flat_map(|group| origins_for_mirrors(state, connector, group));
+        .flat_map(|group| changes_for_mirrors(state, connector, group));
     others.chain(own).collect()
 }
 
-/// Returns the origins to log before a task's topics are recorded.
-pub(crate) fn origins_for_topics(state: &ClusterState, used: &TaskTopics) -> Vec<Origin> {
+/// Returns the changes to log before a task's topics are recorded.
+pub(crate) fn changes_for_topics(state: &ClusterState, used: &TaskTopics) -> Vec<Change> {
     let name = used.unit.connector_name();
     let Some(sink) = state
         .connector(name.as_str())
@@ -112,27 +111,33 @@ pub(crate) fn origins_for_topics(state: &ClusterState, used: &TaskTopics) -> Vec
     let new = used.topics.iter().filter(|topic| !sink.topics.contains(*topic));
     let group = omissions::gaps_in(state, &new.cloned().collect());
     let steps = openings(&sink.losses, &group, None, false);
-    steps.into_iter().map(|step| origin(name, true, step)).collect()
+    steps
+        .into_iter()
+        .map(|step| loss_change(name, true, step))
+        .collect()
 }
 
-fn origin(connector: &ConnectorName, has_notice: bool, step: LossStep) -> Origin {
-    let mut origin = automatic_origin();
+fn loss_change(connector: &ConnectorName, has_notice: bool, step: LossStep) -> Change {
+    let mut notices = Vec::new();
     if let (true, LossStep::Open { text, .. }) = (has_notice, &step) {
-        let notice = Notice::for_connector("LOSS_DETECTED", connector, text.message.clone());
-        origin.notices.push(notice);
+        notices.push(Notice::for_connector(
+            "LOSS_DETECTED",
+            connector,
+            text.message.clone(),
+        ));
     }
     let connector = connector.clone();
-    origin.losses.push(LossChange { connector, step });
-    origin
+    let changes = vec![LossChange { connector, step }];
+    Change::Losses { changes, notices }
 }
 
 /// Opens a source's gaps in the sinks that apply its deletes.
-fn origins_for_mirrors(state: &ClusterState, source: &Connector, group: &v1::GapGroup) -> Vec<Origin> {
-    let mut origins = Vec::new();
+fn changes_for_mirrors(state: &ClusterState, source: &Connector, group: &v1::GapGroup) -> Vec<Change> {
+    let mut changes = Vec::new();
     for (name, sink) in mirrors::sinks(state, source) {
         let notes = (group.cause == TRUNCATION).then(|| mirrors::table_notes(source, sink, &group.gaps));
         let notes = notes.filter(|notes| !notes.is_empty());
-        origins.extend(notes.map(|notes| origin(name, false, LossStep::SetNotes(notes))));
+        changes.extend(notes.map(|notes| loss_change(name, false, LossStep::SetNotes(notes))));
 
         let group = v1::GapGroup {
             gaps: mirrors::gaps_by_topic(source, &sink.topics, &group.gaps),
@@ -143,9 +148,9 @@ fn origins_for_mirrors(state: &ClusterState, source: &Connector, group: &v1::Gap
         let loss = sink.losses.get(&group.cause);
         let is_new = loss.is_none_or(|loss| loss.open_gaps().next().is_none());
         let steps = openings(&sink.losses, &group, None, false);
-        origins.extend(steps.into_iter().map(|step| origin(name, is_new, step)));
+        changes.extend(steps.into_iter().map(|step| loss_change(name, is_new, step)));
     }
-    origins
+    changes
 }
 
 /// Returns the gap for records that a task's previous run may have written late. Kafka does not fence a source without

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use towpath_state::{
-    ClusterState, Command, Expect, MAX_GAPS, Origin, TaskTopics, Verification, VerificationChange,
+    Change, ClusterState, Expect, MAX_GAPS, Origin, TaskTopics, Verification, VerificationChange,
     VerificationRequest, VerificationStep,
 };
 use towpath_types::{ConnectorKind, Epoch, TargetState, UnitId, WorkerId};
@@ -60,7 +60,7 @@ impl Cluster {
             ("sink", "JdbcSinkConnector", ConnectorKind::Sink),
             ("other", "JdbcSinkConnector", ConnectorKind::Sink),
         ] {
-            let put = Command::PutConnector {
+            let put = Change::PutConnector {
                 name: name(connector),
                 config: Arc::new(
                     [("connector.class", class), ("topic.prefix", "db")]
@@ -71,29 +71,31 @@ impl Cluster {
                 expect: Expect::Any,
                 initial_state: TargetState::Running,
                 implementation: None,
+                user_state: None,
+                difference: None,
             };
-            cluster.apply(&put, Origin::default());
+            cluster.apply(&put);
         }
         cluster
     }
 
-    fn apply(&mut self, command: &Command, origin: Origin) {
+    fn apply(&mut self, change: &Change) {
         self.now_ms += 1;
         let origin = Origin {
             at_ms: self.now_ms,
-            ..origin
+            by: None,
         };
-        self.state.apply_from(command, Some(&origin)).unwrap();
+        self.state.apply_from(change, Some(&origin)).unwrap();
     }
 
     /// Returns the number of log entries.
     fn report(&mut self, connector: &str, report: v1::GapReport) -> usize {
         let unit = UnitId::task(&name(connector), 0);
-        let origins = origins_for_report(&self.state, &WorkerId::new("w"), &unit, report);
-        for origin in &origins {
-            self.apply(&Command::no_op(), origin.clone());
+        let changes = changes_for_report(&self.state, &WorkerId::new("w"), &unit, report);
+        for change in &changes {
+            self.apply(change);
         }
-        origins.len()
+        changes.len()
     }
 
     /// Gives the connector one task on this worker.
@@ -129,15 +131,10 @@ impl Cluster {
         let connector = name("source");
         let id = "1".to_owned();
         let step = VerificationStep::Start { id, request };
-        let verifications = vec![VerificationChange { connector, step }];
+        let changes = vec![VerificationChange { connector, step }];
+        let losses = Vec::new();
 
-        self.apply(
-            &Command::no_op(),
-            Origin {
-                verifications,
-                ..Origin::default()
-            },
-        );
+        self.apply(&Change::Verifications { changes, losses });
         self.state.verifications("source").unwrap().recent[0].clone()
     }
 
@@ -164,13 +161,8 @@ impl Cluster {
             ..Default::default()
         };
         let losses = cleared_by_verification(&self.state, &name("source"), verification, &result);
-        self.apply(
-            &Command::no_op(),
-            Origin {
-                losses,
-                ..Origin::default()
-            },
-        );
+        let changes = Vec::new();
+        self.apply(&Change::Verifications { changes, losses });
     }
 }
 
@@ -267,10 +259,7 @@ fn interrupted_verification_clears_nothing() {
     let mut cluster = Cluster::new();
     cluster.report("source", detected(&["a"], 1));
     let verification = cluster.start_verification(&[], Some("sink"));
-    cluster.apply(
-        &Command::DeleteConnector { name: name("sink") },
-        Origin::default(),
-    );
+    cluster.apply(&Change::delete(name("sink")));
     cluster.clear(&verification, "EQUAL", &[]);
     assert_eq!(cluster.open("source"), ["a"]);
 }
@@ -363,8 +352,8 @@ fn mirror_that_reads_a_topic_after_its_truncation_has_a_loss_unless_it_was_verif
                 epoch: Epoch(1),
                 topics: vec!["db.shop.carts".to_owned(), "db.shop.users".to_owned()],
             };
-            for origin in origins_for_topics(&cluster.state, &used) {
-                cluster.apply(&Command::no_op(), origin);
+            for change in changes_for_topics(&cluster.state, &used) {
+                cluster.apply(&change);
             }
         }
         assert_eq!(cluster.open("sink"), expected, "{events}");
@@ -435,16 +424,13 @@ fn missed_deletes(table: &str) -> v1::GapReport {
 fn missed_deletes_outlast_an_offset_reset_that_empties_no_copy() {
     let mut cluster = Cluster::new();
     cluster.report("source", missed_deletes("a"));
-    let stop = Command::SetTargetState {
-        name: name("source"),
-        target: TargetState::Stopped,
-    };
-    let reset = Command::ResetOffsets {
+    let stop = Change::set_target(name("source"), TargetState::Stopped);
+    let reset = Change::ResetOffsets {
         connector: name("source"),
         in_kafka: Vec::new(),
     };
-    for command in [stop, reset] {
-        cluster.apply(&command, Origin::default());
+    for change in [stop, reset] {
+        cluster.apply(&change);
     }
     cluster.report("source", tracked(&[], true));
     assert_eq!(cluster.open("source"), ["a"]);

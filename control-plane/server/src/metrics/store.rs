@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, GroupMember, Member, Reads as _, StoreError, StoreMetrics};
-use towpath_state::{ClusterState, Command, Origin, Outcome, RemovalReason};
+use towpath_state::{Change, ClusterState, Origin, Outcome, RemovalReason};
 use towpath_telemetry::metrics::{Histogram, Kind, Samples, number};
 use towpath_types::{NodeId, Revision};
 
@@ -21,7 +21,7 @@ pub(super) struct Counters {
     restarts: AtomicU64,
 }
 
-/// The effect that a command has on the counters if it is applied.
+/// The effect that a change has on the counters if it is applied.
 enum Effect {
     Other,
     /// A worker is lost, and this many units fail over.
@@ -46,16 +46,16 @@ impl MeteredStore {
         Arc::clone(&self.counters)
     }
 
-    fn effect(&self, command: &Command) -> Effect {
-        match command {
-            Command::RemoveWorker {
+    fn effect(&self, change: &Change) -> Effect {
+        match change {
+            Change::RemoveWorker {
                 from,
                 reason: RemovalReason::LeaseExpired,
             } => {
                 let units = self.store.read_local(|state| state.units_of(&from.worker).len());
                 Effect::LostWorker(u64::try_from(units).unwrap_or(u64::MAX))
             }
-            Command::RestartUnits { .. } => Effect::Restart,
+            Change::RestartUnits { .. } => Effect::Restart,
             _ => Effect::Other,
         }
     }
@@ -64,7 +64,7 @@ impl MeteredStore {
 impl Counters {
     fn written(&self, began: Instant, effect: &Effect, outcome: &Result<Outcome, StoreError>) {
         match outcome {
-            // Not a write failure: the leader handles the command.
+            // Not a write failure: the leader handles the change.
             Err(StoreError::NotLeader { .. }) => return,
             Err(_) => {
                 self.not_written.fetch_add(1, Ordering::Relaxed);
@@ -126,18 +126,18 @@ impl Counters {
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl ClusterStore for MeteredStore {
-    async fn propose(&self, command: Command) -> Result<Outcome, StoreError> {
+    async fn propose(&self, change: Change) -> Result<Outcome, StoreError> {
         let began = Instant::now();
-        let effect = self.effect(&command);
-        let outcome = self.store.propose(command).await;
+        let effect = self.effect(&change);
+        let outcome = self.store.propose(change).await;
         self.counters.written(began, &effect, &outcome);
         outcome
     }
 
-    async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, StoreError> {
+    async fn propose_from(&self, change: Change, origin: Origin) -> Result<Outcome, StoreError> {
         let began = Instant::now();
-        let effect = self.effect(&command);
-        let outcome = self.store.propose_from(command, origin).await;
+        let effect = self.effect(&change);
+        let outcome = self.store.propose_from(change, origin).await;
         self.counters.written(began, &effect, &outcome);
         outcome
     }

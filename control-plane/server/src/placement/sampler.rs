@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _};
-use towpath_state::{ClusterState, Command, Notice, Origin, Usage};
+use towpath_state::{Change, ClusterState, Notice, Usage};
 use towpath_types::{Chain, UnitId};
 use towpath_wire::convert::required_unit;
 use towpath_wire::v1;
@@ -75,11 +75,8 @@ impl Sampler {
         }
 
         self.directory.placement.lock().scalings += notices.len();
-        let origin = Origin {
-            notices,
-            ..automatic_origin()
-        };
-        if let Err(error) = self.store.propose_from(Command::no_op(), origin).await {
+        let change = Change::Notices(notices);
+        if let Err(error) = self.store.propose_from(change, automatic_origin()).await {
             tracing::warn!(error = %Chain(&error), "could not record the events of autoscaling");
         }
     }

@@ -38,7 +38,7 @@ async fn with_silent_worker() -> Loop {
         held: Vec::new(),
     };
     store
-        .propose(Command::RegisterWorker(registration))
+        .propose(Change::RegisterWorker(registration))
         .await
         .unwrap()
         .unwrap();

@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use towpath_rest::iso;
 use towpath_schedule::{RunSettings, Schedule, TIMEOUT};
-use towpath_state::{
-    ClusterState, Command, Connector, Origin, Run, RunChange, RunOutcome, RunResult, RunStep, ScheduleCursor,
-};
+use towpath_state::{Change, ClusterState, Connector, Run, RunOutcome, RunResult, RunStep, ScheduleCursor};
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, SettingError, TargetState, UnitState};
 
-use super::target::TargetChange;
+use super::target::{TargetChange, run_changes};
 
 /// The maximum number of scheduled times that one decision skips, which bounds its cost after a long outage.
 const MAX_DUE: usize = 1_000;
@@ -39,16 +37,10 @@ pub(crate) struct Decision {
 type Action = (Option<TargetChange>, Vec<RunStep>);
 
 impl Decision {
-    pub(crate) fn into_command(self, origin: Origin) -> (Command, Origin) {
-        let changes = self.steps.into_iter().map(|step| RunChange {
-            connector: self.connector.clone(),
-            step,
-        });
-        let runs = changes.collect();
-        let origin = Origin { runs, ..origin };
+    pub(crate) fn into_change(self) -> Change {
         match self.target {
-            Some(change) => change.into_command(self.connector, origin),
-            None => (Command::no_op(), origin),
+            Some(target) => Change::SetTargetState(target.into_update(self.connector, self.steps)),
+            None => Change::Runs(run_changes(&self.connector, self.steps)),
         }
     }
 }

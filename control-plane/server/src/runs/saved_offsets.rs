@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_raft::{ClusterStore, Reads as _, StoreError};
-use towpath_state::{Command, Connector, Origin, SaveOffsets, SavedOffsets, SavedTopic};
+use towpath_state::{Change, Connector, SaveOffsets, SavedOffsets, SavedTopic};
 use towpath_types::{Chain, ConnectorName};
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
@@ -104,15 +104,11 @@ pub(super) async fn save(
             return Ok(());
         }
 
-        let save_offsets = Some(SaveOffsets {
+        let change = Change::SaveOffsets(SaveOffsets {
             connector: name.clone(),
             offsets: Arc::new(offsets),
         });
-        let origin = Origin {
-            save_offsets,
-            ..automatic_origin()
-        };
-        store.propose_from(Command::no_op(), origin).await.map(drop)?;
+        store.propose_from(change, automatic_origin()).await.map(drop)?;
         Ok::<_, SaveError>(())
     };
 

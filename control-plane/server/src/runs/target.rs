@@ -1,7 +1,7 @@
 //! Separates the state that a user wants from the target state that schedules and runs set. Tools that enforce a
 //! declared state can then do so without starting or cancelling runs.
 
-use towpath_state::{Command, Connector, Origin};
+use towpath_state::{Connector, RunChange, RunStep, TargetUpdate};
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 
 use super::settings_of;
@@ -90,13 +90,22 @@ impl TargetChange {
         })
     }
 
-    pub(crate) fn into_command(self, name: ConnectorName, origin: Origin) -> (Command, Origin) {
-        let Self { target, user_state } = self;
-        (
-            Command::SetTargetState { name, target },
-            Origin { user_state, ..origin },
-        )
+    /// Returns the update that sets these states together with the run `steps`.
+    pub(crate) fn into_update(self, name: ConnectorName, steps: Vec<RunStep>) -> TargetUpdate {
+        TargetUpdate {
+            user_state: self.user_state,
+            runs: run_changes(&name, steps),
+            ..TargetUpdate::new(name, self.target)
+        }
     }
+}
+
+pub(super) fn run_changes(connector: &ConnectorName, steps: Vec<RunStep>) -> Vec<RunChange> {
+    let change = |step| RunChange {
+        connector: connector.clone(),
+        step,
+    };
+    steps.into_iter().map(change).collect()
 }
 
 pub(super) fn has_schedule(config: &ConnectorConfig) -> bool {

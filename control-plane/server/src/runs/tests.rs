@@ -1,6 +1,6 @@
 //! Schedules against the real state machine, with a simulated clock and simulated leader changes.
 
-use towpath_state::{Command, Expect, Origin, RunOutcome, Runs};
+use towpath_state::{Change, Expect, Origin, RunOutcome, Runs};
 use towpath_types::{ConnectorConfig, ConnectorKind, TargetState};
 
 use super::*;
@@ -15,8 +15,6 @@ fn ms(time: &str) -> u64 {
 
 struct Cluster {
     state: ClusterState,
-    /// A node of an earlier release, which ignores the run steps.
-    older: ClusterState,
     name: ConnectorName,
     now_ms: u64,
     /// Whether `configure` sets `run.ignore.repeated.requests`.
@@ -27,7 +25,6 @@ impl Cluster {
     fn new(schedule: &str, now: &str) -> Self {
         let mut cluster = Self {
             state: ClusterState::new(),
-            older: ClusterState::new(),
             name: ConnectorName::new("orders").unwrap(),
             now_ms: ms(now),
             ignores_repeated_requests: false,
@@ -44,34 +41,30 @@ impl Cluster {
         if self.ignores_repeated_requests {
             config.insert("run.ignore.repeated.requests", "true");
         }
-        let command = Command::PutConnector {
+        let change = Change::PutConnector {
             name: self.name.clone(),
             config: Arc::new(config),
             kind: ConnectorKind::Source,
             expect: Expect::Any,
             initial_state: TargetState::Stopped,
             implementation: None,
+            user_state: None,
+            difference: None,
         };
-        self.apply(&command, &self.origin());
+        self.apply(&change);
         self.settle(None);
     }
 
     fn origin(&self) -> Origin {
         Origin {
             at_ms: self.now_ms,
-            ..Origin::default()
+            by: None,
         }
     }
 
-    fn apply(&mut self, command: &Command, origin: &Origin) {
-        let outcome = self.state.apply_from(command, Some(origin));
-        assert_eq!(
-            outcome,
-            self.older.apply(command),
-            "both versions agree on the outcome"
-        );
-        let target = |state: &ClusterState| state.connector("orders").unwrap().target;
-        assert_eq!(target(&self.state), target(&self.older));
+    fn apply(&mut self, change: &Change) {
+        let origin = self.origin();
+        self.state.apply_from(change, Some(&origin)).unwrap();
     }
 
     fn set_target(&mut self, target: TargetState) {
@@ -80,8 +73,8 @@ impl Cluster {
 
     fn request(&mut self, requested: TargetState, repetition: Repetition) {
         if let Some(change) = TargetChange::by_user(self.connector(), requested, repetition) {
-            let (command, origin) = change.into_command(self.name.clone(), self.origin());
-            self.apply(&command, &origin);
+            let update = change.into_update(self.name.clone(), Vec::new());
+            self.apply(&Change::SetTargetState(update));
         }
         self.settle(None);
     }
@@ -106,9 +99,9 @@ impl Cluster {
             ..Progress::default()
         };
         while let Some(decision) = decide::decide(&self.state, &self.name, &progress, self.now_ms) {
-            let (command, origin) = decision.into_command(self.origin());
-            self.apply(&command, &origin);
-            self.apply(&command, &origin);
+            let change = decision.into_change();
+            self.apply(&change);
+            self.apply(&change);
             self.state = ClusterState::decode(&self.state.encode()).unwrap();
         }
     }
@@ -279,8 +272,7 @@ fn resume_during_a_manual_run_does_not_keep_the_connector_running() {
         target: Some(TargetChange::by_run(cluster.connector(), TargetState::Running)),
         steps: vec![towpath_state::RunStep::Start { scheduled_ms: None }],
     };
-    let (command, origin) = start.into_command(cluster.origin());
-    cluster.apply(&command, &origin);
+    cluster.apply(&start.into_change());
     cluster.request(TargetState::Running, Repetition::AsConfigured);
     cluster.settle(Some(RunOutcome::Succeeded));
     assert_eq!(cluster.outcomes(), [Some(RunOutcome::Succeeded)]);
@@ -313,7 +305,7 @@ fn stop_under_an_earlier_leader_is_not_undone_by_a_stale_user_state() {
     cluster.set_target(TargetState::Running);
     let name = cluster.name.clone();
     let target = TargetState::Stopped;
-    cluster.apply(&Command::SetTargetState { name, target }, &cluster.origin());
+    cluster.apply(&Change::set_target(name, target));
     cluster.configure("");
     assert_eq!(cluster.connector().target, TargetState::Stopped);
 }
@@ -331,7 +323,6 @@ fn stored_run_of_an_earlier_version_continues_and_so_does_its_schedule() {
             .unwrap()
             .started_ms,
         name: ConnectorName::new("orders").unwrap(),
-        older: state.clone(),
         state,
         ignores_repeated_requests: true,
     };
@@ -354,8 +345,8 @@ fn stored_run_of_an_earlier_version_continues_and_so_does_its_schedule() {
     );
 }
 
-/// Returns the origin with which a leader in this state saves a copy.
-fn saving_origin(cluster: &Cluster) -> Origin {
+/// Returns the change with which a leader in this state saves a copy.
+fn save(cluster: &Cluster) -> Change {
     let topic = towpath_state::SavedTopic {
         topic: "orders".to_owned(),
         id: "1".to_owned(),
@@ -366,24 +357,21 @@ fn saving_origin(cluster: &Cluster) -> Origin {
         group: None,
         topics: vec![topic],
     };
-    Origin {
-        save_offsets: Some(towpath_state::SaveOffsets {
-            connector: cluster.name.clone(),
-            offsets: Arc::new(offsets),
-        }),
-        ..cluster.origin()
-    }
+    Change::SaveOffsets(towpath_state::SaveOffsets {
+        connector: cluster.name.clone(),
+        offsets: Arc::new(offsets),
+    })
 }
 
 fn has_saved_offsets(state: &ClusterState) -> bool {
     !saved_offsets::saved_offsets(state.connector("orders").unwrap()).is_empty()
 }
 
-fn reset_command(cluster: &Cluster) -> Command {
-    Command::AlterOffsets {
+fn reset_change(cluster: &Cluster) -> Change {
+    Change::AlterSinkOffsets {
         connector: cluster.name.clone(),
-        changes: Vec::new(),
-        in_kafka: Vec::new(),
+        save: None,
+        losses: Vec::new(),
     }
 }
 
@@ -391,19 +379,20 @@ fn reset_command(cluster: &Cluster) -> Command {
 fn saved_offsets_that_were_read_before_a_reset_are_not_stored() {
     let mut cluster = Cluster::new("@hourly", "2026-01-15T00:00:00Z");
     cluster.advance(HOUR, Some(RunOutcome::Succeeded));
-    cluster.apply(&Command::no_op(), &saving_origin(&cluster));
+    cluster.apply(&save(&cluster));
     assert!(has_saved_offsets(&cluster.state));
 
     // The read starts after the reset is proposed, but before it is applied.
     cluster.advance(MINUTE, None);
     let proposed = cluster.origin();
     cluster.advance(1, None);
-    let outdated = saving_origin(&cluster);
-    cluster.apply(&reset_command(&cluster), &proposed);
-    cluster.apply(&Command::no_op(), &outdated);
+    let outdated = save(&cluster);
+    let reset = reset_change(&cluster);
+    cluster.state.apply_from(&reset, Some(&proposed)).unwrap();
+    cluster.apply(&outdated);
     assert!(!has_saved_offsets(&cluster.state));
 
-    cluster.apply(&Command::no_op(), &saving_origin(&cluster));
+    cluster.apply(&save(&cluster));
     assert!(has_saved_offsets(&cluster.state));
 }
 
@@ -416,17 +405,15 @@ fn saved_offsets_are_stored_by_a_follower_that_recorded_a_reset_which_the_leader
         node.advance(MINUTE, None);
     }
     // The leader applied the reset while it ran an earlier release, which leaves the copy untouched.
-    let reset = reset_command(&leader);
-    leader.state.apply(&reset).unwrap();
-    leader.older.apply(&reset).unwrap();
-    follower.apply(&reset, &follower.origin());
+    let reset = reset_change(&leader);
+    follower.apply(&reset);
     for node in [&mut leader, &mut follower] {
         node.advance(HOUR, Some(RunOutcome::Succeeded));
     }
 
-    let save = saving_origin(&leader);
+    let save = save(&leader);
     for node in [&mut leader, &mut follower] {
-        node.apply(&Command::no_op(), &save);
+        node.apply(&save);
         assert!(has_saved_offsets(&node.state));
     }
 }

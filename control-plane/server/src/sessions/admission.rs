@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use towpath_raft::Reads as _;
-use towpath_state::{ClusterIdentity, ClusterState, Command};
+use towpath_state::{Change, ClusterIdentity, ClusterState};
 use towpath_types::{Protocol, WorkerId};
 
 use super::Sessions;
@@ -66,7 +66,7 @@ pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), S
         kafka_cluster_id = new_parts.kafka_cluster_id,
         "the cluster takes its identity from this worker"
     );
-    let written = store.propose(Command::set_identity(new_parts)).await;
+    let written = store.propose(Change::SetIdentity(new_parts)).await;
     written.map(drop).map_err(SessionEnd::NotWritten)
 }
 

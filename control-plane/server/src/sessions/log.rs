@@ -1,16 +1,16 @@
-//! Proposes a session's commands, retrying until each is applied or rejected.
+//! Proposes a session's changes, retrying until each is applied or rejected.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_raft::{ClusterStore, StoreError};
-use towpath_state::{Applied, ApplyError, Command, Origin, Outcome};
+use towpath_state::{Applied, ApplyError, Change, Outcome};
 use towpath_types::Chain;
 
 use super::directory::Directory;
 use super::end::SessionEnd;
 use super::live::LiveSession;
-use crate::clock::{automatic_origin, now_ms};
+use crate::clock::automatic_origin;
 
 /// Delay between retries. Retries continue for as long as the session lasts.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -23,12 +23,12 @@ pub(super) struct SessionLog<'a> {
     pub(super) session: &'a LiveSession,
 }
 
-/// The outcome of proposing a command.
+/// The outcome of proposing a change.
 pub(super) enum Written {
     Applied(Applied),
-    /// The command changed nothing, for example because it came from a run that has ended.
+    /// The change had no effect, for example because it came from a run that has ended.
     Outdated,
-    /// The command exceeds the log's size limit, so a retry cannot succeed.
+    /// The change exceeds the log's size limit, so a retry cannot succeed.
     TooLarge {
         bytes: usize,
         limit: usize,
@@ -36,20 +36,11 @@ pub(super) enum Written {
 }
 
 impl SessionLog<'_> {
-    /// Proposes a command, with retries. Workers send each report only once, so none may be lost while the log is
+    /// Proposes a change, with retries. Workers send each report only once, so none may be lost while the log is
     /// unavailable.
-    pub(super) async fn write(&self, command: Command) -> Result<Written, SessionEnd> {
-        self.write_from(command, automatic_origin()).await
-    }
-
-    pub(super) async fn write_from(
-        &self,
-        command: Command,
-        mut origin: Origin,
-    ) -> Result<Written, SessionEnd> {
+    pub(super) async fn write(&self, change: Change) -> Result<Written, SessionEnd> {
         loop {
-            origin.at_ms = now_ms();
-            match self.store.propose_from(command.clone(), origin.clone()).await {
+            match self.store.propose_from(change.clone(), automatic_origin()).await {
                 Ok(outcome) => return self.judge(outcome),
                 Err(error @ StoreError::TooLarge { bytes, limit }) => {
                     let worker = &self.session.reporter.worker;

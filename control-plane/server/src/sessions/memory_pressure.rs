@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use towpath_state::{Command, Notice, Origin};
+use towpath_state::{Change, Notice};
 use towpath_types::{Chain, WorkerId};
 use towpath_wire::v1;
 
@@ -32,18 +32,13 @@ pub(super) fn record(sessions: &Sessions, worker: &WorkerId, pressure: v1::Memor
         )),
         ..Notice::default()
     };
-    let origin = Origin {
-        notices: vec![notice],
-        ..automatic_origin()
-    };
+    let change = Change::Notices(vec![notice]);
+    let origin = automatic_origin();
 
     let store = Arc::clone(&sessions.store);
     let stop = sessions.stop.clone();
     sessions.tracker.spawn(async move {
-        if let Some(Err(error)) = stop
-            .run_until_cancelled(store.propose_from(Command::no_op(), origin))
-            .await
-        {
+        if let Some(Err(error)) = stop.run_until_cancelled(store.propose_from(change, origin)).await {
             tracing::warn!(error = %Chain(&error), kind, "could not record an event");
         }
     });

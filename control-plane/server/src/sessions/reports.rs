@@ -7,7 +7,7 @@ use futures::future::join_all;
 use tokio::sync::mpsc;
 use towpath_raft::{Reads as _, StoreError};
 use towpath_state::{
-    Applied, ClusterState, Command, Detail, OffsetChange, OffsetCommit, RemovalReason, TaskTopics, UnitReport,
+    Applied, Change, ClusterState, Detail, OffsetChange, OffsetCommit, RemovalReason, TaskTopics, UnitReport,
 };
 use towpath_types::Chain;
 use towpath_wire::convert::required_unit;
@@ -18,11 +18,11 @@ use towpath_wire::v1::control_message::Message;
 use super::end::SessionEnd;
 use super::log::{SessionLog, Written};
 use super::messages;
-use crate::losses::{origins_for_report, origins_for_topics};
+use crate::losses::{changes_for_report, changes_for_topics};
 
 /// Maximum reports per batch. Batching merges many small reports into one log entry.
 const MAX_AT_ONCE: usize = 256;
-/// The approximate size of a report in a command, excluding its variable-length text.
+/// The approximate size of a report in a change, excluding its variable-length text.
 const FRAME_BYTES: usize = 200;
 /// How long a source waits for a worker that does not read its assignment.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -92,7 +92,7 @@ async fn write_gathered(log: SessionLog<'_>, gathered: Gathered) -> Result<(), S
     let bytes_of = |report: &UnitReport| FRAME_BYTES + report.trace.as_ref().map_or(0, String::len);
     for reports in parts(gathered.units, bytes_of) {
         let from = log.session.reporter.clone();
-        log.write(Command::ReportUnitStates { from, reports }).await?;
+        log.write(Change::ReportUnitStates { from, reports }).await?;
     }
     record_topics(log, gathered.topics).await?;
     if gathered.reads.is_empty() {
@@ -112,15 +112,15 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
 
     // Open the gaps first, because a topic is new only until it is recorded.
     for used in &topics {
-        for origin in log.store.read_local(|state| origins_for_topics(state, used)) {
-            log.write_from(Command::no_op(), origin).await?;
+        for change in log.store.read_local(|state| changes_for_topics(state, used)) {
+            log.write(change).await?;
         }
     }
 
     let bytes_of = |task: &TaskTopics| FRAME_BYTES + task.topics.iter().map(String::len).sum::<usize>();
     for topics in parts(topics, bytes_of) {
         let from = log.session.reporter.clone();
-        log.write(Command::RecordTopics { from, topics }).await?;
+        log.write(Change::RecordTopics { from, topics }).await?;
     }
     Ok(())
 }
@@ -130,11 +130,11 @@ async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<()
     let may_hold_topics = report.detected.iter().any(|group| group.is_for_mirrors);
     if let Ok(id) = required_unit(unit.clone()) {
         let worker = &log.session.reporter.worker;
-        for origin in log
+        for change in log
             .store
-            .read_local(|state| origins_for_report(state, worker, &id, report))
+            .read_local(|state| changes_for_report(state, worker, &id, report))
         {
-            log.write_from(Command::no_op(), origin).await?;
+            log.write(change).await?;
         }
     }
 
@@ -177,7 +177,7 @@ async fn write_offsets(
         let units: Vec<v1::UnitId> = commits.iter().map(|commit| (&commit.unit).into()).collect();
         let from = log.session.reporter.clone();
         // Invariant 2: a response without an error means that the offsets are durable.
-        match log.store.propose(Command::CommitOffsets { from, commits }).await {
+        match log.store.propose(Change::CommitOffsets { from, commits }).await {
             Ok(outcome) => match log.judge(outcome)? {
                 Written::Applied(Applied {
                     detail: Detail::PartlyStale(stale),
@@ -206,7 +206,7 @@ async fn write_offsets(
     })
 }
 
-/// Splits oversized commits so that each fits in a command. This is safe because the offsets of different partitions
+/// Splits oversized commits so that each fits in a change. This is safe because the offsets of different partitions
 /// are independent.
 fn in_pieces(commits: Vec<OffsetCommit>) -> Vec<OffsetCommit> {
     let pieces = commits.into_iter().flat_map(|mut commit| {
@@ -283,7 +283,7 @@ fn notes_of(state: &ClusterState, connector: &str) -> Vec<v1::Note> {
 async fn remove_worker(log: SessionLog<'_>) -> SessionEnd {
     let from = log.session.reporter.clone();
     let reason = RemovalReason::Left;
-    match log.write(Command::RemoveWorker { from, reason }).await {
+    match log.write(Change::RemoveWorker { from, reason }).await {
         Ok(_) => SessionEnd::Left,
         Err(ending) => ending,
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Code, Streaming};
 use towpath_raft::Reads as _;
-use towpath_state::{Command, Registration, Replaces};
+use towpath_state::{Change, Registration, Replaces};
 use towpath_types::{Chain, Protocol, SessionId};
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
@@ -186,7 +186,7 @@ async fn confirm(inbound: &mut Inbound, outbound: &Outbound) -> Result<(), Sessi
 async fn register(sessions: &Sessions, registration: &Registration) -> Result<(), SessionEnd> {
     let outcome = sessions
         .store
-        .propose_from(Command::RegisterWorker(registration.clone()), automatic_origin())
+        .propose_from(Change::RegisterWorker(registration.clone()), automatic_origin())
         .await;
     match outcome.map_err(SessionEnd::NotWritten)? {
         Ok(_) => Ok(()),

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use towpath_raft::Reads as _;
-use towpath_state::{Command, UnitReport};
+use towpath_state::{Change, UnitReport};
 use towpath_types::previous_release::BEHAVIOR_VERSION;
 use towpath_types::{ConnectorConfig, ConnectorName, Epoch, UnitId, UnitState};
 use towpath_wire::convert::required_unit;
@@ -151,13 +151,13 @@ async fn write_set(
             return Ok(());
         }
 
-        let command = Command::PutTaskConfigs {
+        let change = Change::PutTaskConfigs {
             from: log.session.reporter.clone(),
             connector: connector.clone(),
             epoch: set.epoch,
             configs: set.configs.clone(),
         };
-        match log.write(command).await? {
+        match log.write(change).await? {
             Written::Applied(_) | Written::Outdated => Ok(()),
             Written::TooLarge { bytes, limit } => fail(log, &connector, &set, bytes, limit).await,
         }
@@ -198,7 +198,7 @@ async fn fail(
     };
     let from = log.session.reporter.clone();
     let reports = vec![report];
-    log.write(Command::ReportUnitStates { from, reports })
+    log.write(Change::ReportUnitStates { from, reports })
         .await
         .map(drop)
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use reqwest::Method;
 use serde_json::json;
 use towpath_raft::{ClusterStore as _, MemoryStore, Reads as _};
-use towpath_state::Command;
+use towpath_state::{Change, TargetUpdate};
 use towpath_types::{TargetState, UnitId};
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
@@ -177,14 +177,17 @@ async fn backfill_without_a_worker_is_reported_until_the_advised_resume_abandons
     let mut worker = start(&cluster).await;
     worker.say(FromWorker::Goodbye(v1::Goodbye {})).await;
     worker.ended().await;
-    let stop = Command::SetTargetState {
-        name: "c".parse().unwrap(),
-        target: TargetState::Stopped,
-    };
     let backfill =
         json!({"tables": ["public.t"], "cancel": false, "target": "RUNNING", "by": {}, "requested_ms": 1});
-    let origin = serde_json::from_value(json!({"at_ms": 1, "backfill": backfill})).unwrap();
-    store.propose_from(stop, origin).await.unwrap().unwrap();
+    let stop = TargetUpdate {
+        backfill: Some(serde_json::from_value(backfill).unwrap()),
+        ..TargetUpdate::new("c".parse().unwrap(), TargetState::Stopped)
+    };
+    store
+        .propose(Change::SetTargetState(stop))
+        .await
+        .unwrap()
+        .unwrap();
 
     let health = cluster.get("/connectors/c/health").await.text;
     assert!(health.contains("`kcctl resume connector c`"), "{health}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_raft::{ClusterStore as _, MemoryStore, Reads as _};
-use towpath_state::{Command, Origin};
+use towpath_state::Change;
 use towpath_types::UnitId;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
@@ -200,17 +200,13 @@ async fn saved_offsets_lose_only_the_partitions_that_a_request_names() {
     assert_eq!(created.status.as_u16(), 201, "{}", created.text);
     let topic = |name: &str, offsets: Value| json!({"topic": name, "id": name, "offsets": offsets});
     let both = || json!([[0, 100], [1, 100]]);
-    let after_run: Origin = serde_json::from_value(json!({
-        "at_ms": 1,
-        "runs": [{"connector": "c", "step": {"set_cursor": null}}],
-        "save_offsets": {"connector": "c", "offsets": {"topics": [topic("a", both()), topic("7", both())]}},
-    }))
-    .unwrap();
-    store
-        .propose_from(Command::no_op(), after_run)
-        .await
-        .unwrap()
-        .unwrap();
+    for after_run in [
+        json!({"runs": [{"connector": "c", "step": {"set_cursor": null}}]}),
+        json!({"save_offsets": {"connector": "c", "offsets": {"topics": [topic("a", both()), topic("7", both())]}}}),
+    ] {
+        let change: Change = serde_json::from_value(after_run).unwrap();
+        store.propose(change).await.unwrap().unwrap();
+    }
     let saved = || {
         store.read_local(|state| {
             let runs = state.connector("c").unwrap().runs().unwrap();

@@ -1,8 +1,9 @@
-//! Handlers for user commands: creating, updating and deleting connectors, target states and restarts.
+//! Handlers for what users request: creating, updating and deleting connectors, target states and restarts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use towpath_types::previous_release::LATEST_BEHAVIOR_VERSION;
 use towpath_types::{
     ConnectorConfig, ConnectorKind, ConnectorName, Implementation, RateLimit, TargetState, UnitId,
 };
@@ -13,7 +14,7 @@ use super::{Effect, Handled};
 use crate::history::History;
 use crate::{
     ApplyError, ClusterState, Connector, Detail, Expect, Losses, Notes, Origin, RestartFilter, RestartScope,
-    Unit,
+    TargetUpdate, Unit,
 };
 
 pub(super) struct Submitted<'a> {
@@ -21,6 +22,7 @@ pub(super) struct Submitted<'a> {
     pub(super) kind: ConnectorKind,
     pub(super) initial_state: TargetState,
     pub(super) implementation: Option<Implementation>,
+    pub(super) user_state: Option<TargetState>,
     pub(super) origin: Option<&'a Origin>,
 }
 
@@ -57,7 +59,7 @@ impl ClusterState {
             config_revision: revision,
             kind: submitted.kind,
             target: submitted.initial_state,
-            recorded_user_state: submitted.origin.and_then(|origin| origin.user_state),
+            recorded_user_state: submitted.user_state,
             unit: Unit::new(epoch),
             tasks: Vec::new(),
             tasks_made_from: None,
@@ -68,7 +70,7 @@ impl ClusterState {
             implementation: submitted.implementation,
             history: History::after(Vec::new(), submitted.config, submitted.origin),
             runs: None,
-            behavior_version: submitted.origin.and_then(|origin| origin.behavior_version),
+            behavior_version: submitted.origin.map(|_| LATEST_BEHAVIOR_VERSION),
             losses: Losses::default(),
             notes: Notes::default(),
             backfill: None,
@@ -104,6 +106,7 @@ impl ClusterState {
     }
 
     pub(super) fn delete_connector(&mut self, name: &ConnectorName) -> Handled {
+        self.retain_losses(name);
         let Some(connector) = self.tables.connectors.remove(name) else {
             return Err(ApplyError::ConnectorNotFound {
                 connector: name.clone(),
@@ -121,16 +124,13 @@ impl ClusterState {
         Ok(Effect::LAYOUT)
     }
 
-    pub(super) fn set_target_state(
-        &mut self,
-        name: &ConnectorName,
-        target: TargetState,
-        origin: Option<&Origin>,
-    ) -> Handled {
+    pub(super) fn set_target_state(&mut self, update: &TargetUpdate) -> Handled {
+        let name = &update.name;
+        let target = update.target;
         let (revision, _) = self.next();
         let connector = self.connector_mut(name)?;
-        connector.recorded_user_state = origin.and_then(|origin| origin.user_state);
-        connector.backfill = origin.and_then(|origin| origin.backfill.clone());
+        connector.recorded_user_state = update.user_state;
+        connector.backfill.clone_from(&update.backfill);
         if connector.target == target {
             return Ok(Effect::NOTHING);
         }

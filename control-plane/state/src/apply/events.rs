@@ -1,11 +1,14 @@
-//! Derives events from applied commands.
+//! Derives events from applied changes.
 
 use std::sync::Arc;
 
 use towpath_types::{ConnectorName, Revision, TargetState, UnitId, UnitState};
 
 use super::{Changed, Effect};
-use crate::{ClusterState, Command, Detail, Event, EventKind, Notice, Origin, RemovalReason, UnitStatus};
+use crate::{
+    Change, ClusterState, Detail, Difference, Event, EventKind, Notice, Origin, RemovalReason, TargetUpdate,
+    UnitStatus,
+};
 
 /// The maximum length of a failure reason. The status has the full trace.
 const MAX_REASON_BYTES: usize = 300;
@@ -36,10 +39,10 @@ pub(super) enum Happened {
 }
 
 impl ClusterState {
-    /// Records the events for a command. Call this after the command has been applied.
-    pub(super) fn record_events(&mut self, command: &Command, effect: &Effect, origin: &Origin) {
+    /// Records the events for a change. Call this after the change has been applied.
+    pub(super) fn record_events(&mut self, change: &Change, effect: &Effect, origin: &Origin) {
         if let Some(event) =
-            about_connector(command, effect, origin).or_else(|| about_worker(command, effect, origin))
+            about_connector(change, effect, origin).or_else(|| about_worker(change, effect, origin))
         {
             self.tables.events.add(event);
         }
@@ -50,7 +53,10 @@ impl ClusterState {
                 self.tables.events.add(event);
             }
         }
-        for notice in &origin.notices {
+    }
+
+    pub(super) fn record_notices(&mut self, notices: &[Notice], origin: &Origin) {
+        for notice in notices {
             self.record_notice(notice, origin);
         }
     }
@@ -135,24 +141,26 @@ impl ClusterState {
 }
 
 /// Returns the event for a user action on a connector, or `None` if the action changed nothing.
-fn about_connector(command: &Command, effect: &Effect, origin: &Origin) -> Option<Event> {
+fn about_connector(change: &Change, effect: &Effect, origin: &Origin) -> Option<Event> {
     let event = |connector: &ConnectorName, kind| Event {
         connector: Some(connector.clone()),
         by: origin.by.clone(),
         ..Event::new(kind, origin.at_ms)
     };
 
-    match command {
-        Command::PutConnector { name, .. } if effect.detail == Detail::Created => {
+    match change {
+        Change::PutConnector { name, .. } if effect.detail == Detail::Created => {
             Some(event(name, EventKind::Created))
         }
-        Command::PutConnector { name, .. } => {
-            Some(with_difference(event(name, EventKind::Changed), effect, origin))
-        }
-        Command::DeleteConnector { name } => Some(event(name, EventKind::Deleted)),
+        Change::PutConnector { name, difference, .. } => Some(with_difference(
+            event(name, EventKind::Changed),
+            effect,
+            difference.as_ref(),
+        )),
+        Change::DeleteConnector { name, .. } => Some(event(name, EventKind::Deleted)),
         // Record no event for a state change that belongs to a run, because runs have their own events.
-        Command::SetTargetState { .. } if !origin.runs.is_empty() => None,
-        Command::SetTargetState { name, target } => {
+        Change::SetTargetState(update) if !update.runs.is_empty() => None,
+        Change::SetTargetState(TargetUpdate { name, target, .. }) => {
             let kind = match target {
                 TargetState::Running => EventKind::Resumed,
                 TargetState::Paused => EventKind::Paused,
@@ -160,7 +168,7 @@ fn about_connector(command: &Command, effect: &Effect, origin: &Origin) -> Optio
             };
             has_changed(effect).then(|| event(name, kind))
         }
-        Command::RestartUnits { name, .. } => {
+        Change::RestartUnits { name, .. } => {
             let Detail::Restarting(units) = &effect.detail else {
                 return None;
             };
@@ -170,31 +178,40 @@ fn about_connector(command: &Command, effect: &Effect, origin: &Origin) -> Optio
             })
         }
         // Record the event even if the state did not change, because sink offsets are stored only in Kafka.
-        Command::AlterOffsets { connector, .. } => Some(event(connector, EventKind::OffsetsAltered)),
-        Command::ResetOffsets { connector, .. } => Some(event(connector, EventKind::OffsetsReset)),
-        Command::RegisterWorker(_)
-        | Command::RemoveWorker { .. }
-        | Command::SetDraining { .. }
-        | Command::AssignUnits { .. }
-        | Command::UnassignUnits { .. }
-        | Command::ReportUnitStates { .. }
-        | Command::PutTaskConfigs { .. }
-        | Command::CommitOffsets { .. }
-        | Command::RecordTopics { .. }
-        | Command::ResetTopics { .. }
-        | Command::SetLoggerLevel { .. }
-        | Command::UseJoinToken { .. }
-        | Command::RaiseProtocol { .. } => None,
+        Change::AlterOffsets { connector, .. } | Change::AlterSinkOffsets { connector, .. } => {
+            Some(event(connector, EventKind::OffsetsAltered))
+        }
+        Change::ResetOffsets { connector, .. } => Some(event(connector, EventKind::OffsetsReset)),
+        Change::RegisterWorker(_)
+        | Change::RemoveWorker { .. }
+        | Change::SetDraining { .. }
+        | Change::AssignUnits { .. }
+        | Change::UnassignUnits { .. }
+        | Change::ReportUnitStates { .. }
+        | Change::PutTaskConfigs { .. }
+        | Change::CommitOffsets { .. }
+        | Change::RecordTopics { .. }
+        | Change::ResetTopics { .. }
+        | Change::SetLoggerLevel { .. }
+        | Change::UseJoinToken { .. }
+        | Change::RaiseProtocol { .. }
+        | Change::SetPin { .. }
+        | Change::SetIdentity(_)
+        | Change::SaveOffsets(_)
+        | Change::Notices(_)
+        | Change::Runs(_)
+        | Change::Losses { .. }
+        | Change::Verifications { .. } => None,
     }
 }
 
-fn about_worker(command: &Command, effect: &Effect, origin: &Origin) -> Option<Event> {
+fn about_worker(change: &Change, effect: &Effect, origin: &Origin) -> Option<Event> {
     let event = |worker: &str, kind| Event {
         worker: Some(worker.into()),
         ..Event::new(kind, origin.at_ms)
     };
 
-    if let Command::RegisterWorker(registration) = command {
+    if let Change::RegisterWorker(registration) = change {
         let has_joined = effect
             .happened
             .iter()
@@ -202,7 +219,7 @@ fn about_worker(command: &Command, effect: &Effect, origin: &Origin) -> Option<E
         return has_joined.then(|| event(&registration.address, EventKind::WorkerJoined));
     }
 
-    if let Command::RemoveWorker { from, reason } = command {
+    if let Change::RemoveWorker { from, reason } = change {
         let kind = match reason {
             RemovalReason::LeaseExpired => EventKind::WorkerLost,
             RemovalReason::Left => EventKind::WorkerLeft,
@@ -210,11 +227,11 @@ fn about_worker(command: &Command, effect: &Effect, origin: &Origin) -> Option<E
         return Some(event(from.worker.as_str(), kind));
     }
 
-    let Command::SetDraining {
+    let Change::SetDraining {
         worker,
         draining,
         process,
-    } = command
+    } = change
     else {
         return None;
     };
@@ -235,12 +252,12 @@ fn has_changed(effect: &Effect) -> bool {
     !matches!(effect.changed, Changed::Nothing)
 }
 
-fn with_difference(event: Event, effect: &Effect, origin: &Origin) -> Event {
+fn with_difference(event: Event, effect: &Effect, difference: Option<&Difference>) -> Event {
     let replaced = effect.happened.iter().find_map(|happened| match happened {
         Happened::Replaced(revision) => Some(*revision),
         Happened::WorkerJoined | Happened::Reported { .. } => None,
     });
-    match &origin.difference {
+    match difference {
         Some(difference) if Some(difference.from) == replaced => Event {
             changes: difference.changes.clone(),
             more_changes: difference.more,

@@ -1,9 +1,10 @@
-//! Applies commands, one at a time and in log order. This is the only way to change the state. A handler that rejects a
-//! command does so before changing anything.
+//! Applies changes, one at a time and in log order. Nothing else modifies the state. A handler that rejects a change does
+//! so before modifying anything.
 
 mod connectors;
 mod events;
 mod offsets;
+mod records;
 mod runs;
 mod tasks;
 mod units;
@@ -16,11 +17,9 @@ pub(crate) use units::mark_unassigned;
 use events::Happened;
 use towpath_types::Protocol;
 
-use crate::{
-    Applied, ApplyError, ClusterState, Command, Detail, LoggerLevel, LoggerSetting, Origin, Outcome,
-};
+use crate::{Applied, ApplyError, Change, ClusterState, Detail, LoggerLevel, LoggerSetting, Origin, Outcome};
 
-/// The result of a command handler.
+/// The result of a change handler.
 struct Effect {
     changed: Changed,
     detail: Detail,
@@ -72,25 +71,21 @@ impl Effect {
 type Handled = Result<Effect, ApplyError>;
 
 impl ClusterState {
-    /// Applies a command. This is deterministic: every node gets the same outcome and the same state.
-    pub fn apply(&mut self, command: &Command) -> Outcome {
-        self.apply_from(command, None)
+    /// Applies a change. This is deterministic: every node gets the same outcome and the same state.
+    pub fn apply(&mut self, change: &Change) -> Outcome {
+        self.apply_from(change, None)
     }
 
     /// Like [`apply`](Self::apply), but also records events if `origin` is given. Revisions and outcomes do not depend
     /// on `origin`.
-    pub fn apply_from(&mut self, command: &Command, origin: Option<&Origin>) -> Outcome {
-        if let Command::DeleteConnector { name } = command {
-            self.retain_losses(name);
-        }
+    pub fn apply_from(&mut self, change: &Change, origin: Option<&Origin>) -> Outcome {
+        let unknown = Origin::default();
+        let origin = origin.or_else(|| change.needs_origin().then_some(&unknown));
 
-        let effect = self.handle(command, origin)?;
+        let effect = self.handle(change, origin)?;
         if let Some(origin) = origin {
-            self.record_events(command, &effect, origin);
-            self.record_runs(command, origin);
-            self.record_saved_offsets(command, origin);
-            self.record_losses(command, origin);
-            self.record_verifications(command, origin);
+            self.record_events(change, &effect, origin);
+            self.update_records(change, origin);
         }
 
         let (next, _) = self.next();
@@ -109,71 +104,73 @@ impl ClusterState {
         })
     }
 
-    fn handle(&mut self, command: &Command, origin: Option<&Origin>) -> Handled {
-        match command {
-            Command::PutConnector {
+    fn handle(&mut self, change: &Change, origin: Option<&Origin>) -> Handled {
+        match change {
+            Change::PutConnector {
                 name,
                 config,
                 kind,
                 expect,
                 initial_state,
                 implementation,
+                user_state,
+                difference: _,
             } => {
                 let submitted = connectors::Submitted {
                     config,
                     kind: *kind,
                     initial_state: *initial_state,
                     implementation: *implementation,
+                    user_state: *user_state,
                     origin,
                 };
                 self.put_connector(name, &submitted, *expect)
             }
-            Command::DeleteConnector { name } => self.delete_connector(name),
-            Command::SetTargetState { name, target } => self.set_target_state(name, *target, origin),
-            Command::RestartUnits { name, scope, filter } => self.restart_units(name, *scope, *filter),
-            Command::RegisterWorker(registration) => self.register_worker(registration),
-            Command::RemoveWorker { from, reason } => self.remove_worker(from, *reason),
-            Command::SetDraining {
+            Change::DeleteConnector { name, .. } => self.delete_connector(name),
+            Change::SetTargetState(update) => self.set_target_state(update),
+            Change::RestartUnits { name, scope, filter } => self.restart_units(name, *scope, *filter),
+            Change::RegisterWorker(registration) => self.register_worker(registration),
+            Change::RemoveWorker { from, reason } => self.remove_worker(from, *reason),
+            Change::SetDraining {
                 worker,
                 draining,
                 process,
             } => self.set_draining(worker, process.as_ref(), *draining),
-            Command::AssignUnits {
-                assignments,
-                identity,
-            } => {
-                self.tables.identity.update(identity);
-                Ok(self.assign_units(assignments))
-            }
-            Command::UnassignUnits {
-                revocations,
-                settled,
-                pins,
-            } => {
-                self.set_pins(pins);
-                Ok(self.unassign_units(revocations, settled))
-            }
-            Command::ReportUnitStates { from, reports } => self.report_unit_states(from, reports),
-            Command::PutTaskConfigs {
+            Change::AssignUnits { assignments } => Ok(self.assign_units(assignments)),
+            Change::UnassignUnits { revocations, settled } => Ok(self.unassign_units(revocations, settled)),
+            Change::SetPin { unit, pin } => Ok(self.set_pin(unit, pin.as_ref())),
+            Change::ReportUnitStates { from, reports } => self.report_unit_states(from, reports),
+            Change::PutTaskConfigs {
                 from,
                 connector,
                 epoch,
                 configs,
             } => self.put_task_configs(from, connector, *epoch, configs),
-            Command::CommitOffsets { from, commits } => self.commit_offsets(from, commits),
-            Command::AlterOffsets {
+            Change::CommitOffsets { from, commits } => self.commit_offsets(from, commits),
+            Change::AlterOffsets {
                 connector,
                 changes,
                 in_kafka,
             } => self.alter_offsets(connector, changes, in_kafka),
-            Command::ResetOffsets { connector, in_kafka } => self.reset_offsets(connector, in_kafka),
-            Command::RecordTopics { from, topics } => self.record_topics(from, topics),
-            Command::ResetTopics { connector } => Ok(self.reset_topics(connector)),
-            Command::UseJoinToken { id, expires_s, at_s } => self.use_join_token(id, *expires_s, *at_s),
-            Command::SetLoggerLevel { logger, level, at_ms } => {
+            Change::ResetOffsets { connector, in_kafka } => self.reset_offsets(connector, in_kafka),
+            Change::AlterSinkOffsets { connector, .. } => self.alter_offsets(connector, &[], &[]),
+            Change::RecordTopics { from, topics } => self.record_topics(from, topics),
+            Change::ResetTopics { connector } => Ok(self.reset_topics(connector)),
+            Change::UseJoinToken { id, expires_s, at_s } => self.use_join_token(id, *expires_s, *at_s),
+            Change::SetLoggerLevel { logger, level, at_ms } => {
                 Ok(self.set_logger_level(logger, *level, *at_ms))
             }
-            Command::RaiseProtocol { to } => Ok(self.raise_protocol(*to)),
+            Change::RaiseProtocol { to } => Ok(self.raise_protocol(*to)),
+            Change::SetIdentity(identity) => {
+                self.tables.identity.update(identity);
+                Ok(Effect::NOTHING)
+            }
+            // These affect only what `update_records` maintains.
+            Change::SaveOffsets(_)
+            | Change::Notices(_)
+            | Change::Runs(_)
+            | Change::Losses { .. }
+            | Change::Verifications { .. } => Ok(Effect::NOTHING),
         }
     }
 

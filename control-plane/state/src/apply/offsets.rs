@@ -35,7 +35,7 @@ impl ClusterState {
                 .iter()
                 .any(|change| change.partition == *own && change.offset.is_none())
         });
-        // Use this command's epoch, which is higher than that of every earlier run and lower than that of every later
+        // Use this change's epoch, which is higher than that of every earlier run and lower than that of every later
         // one.
         let (_, epoch) = self.next();
         let noted = self.track_offset_location(name, epoch, changes, in_kafka);

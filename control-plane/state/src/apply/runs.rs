@@ -1,31 +1,28 @@
-//! Applies the run steps that a command's origin carries, and cancels a run whose connector a user stops or pauses.
+//! Applies run steps, and cancels a run whose connector a user stops or pauses.
 
 use std::sync::Arc;
 
 use towpath_types::{ConnectorName, TargetState};
 
-use crate::{ClusterState, Command, Connector, Notice, Origin, RunOutcome, RunResult, RunStep};
+use crate::{ClusterState, Connector, Notice, Origin, RunChange, RunOutcome, RunResult, RunStep};
 
 impl ClusterState {
-    /// Applies the origin's run steps, and cancels the run in progress if a user has stopped or paused its connector.
-    /// Call this after the command has been applied.
-    pub(super) fn record_runs(&mut self, command: &Command, origin: &Origin) {
-        for change in &origin.runs {
+    pub(super) fn record_runs(&mut self, changes: &[RunChange], origin: &Origin) {
+        for change in changes {
             self.apply_run_step(&change.connector, &change.step, origin);
         }
+    }
 
-        if let Command::SetTargetState { name, target } = command
-            && *target != TargetState::Running
-            && origin.runs.is_empty()
-            && let Some(run) = self
-                .tables
-                .connectors
-                .get(name)
-                .and_then(Connector::run_in_progress)
-            && run.result.is_none()
-        {
+    /// Cancels the connector's run in progress, because a user has set this `target`.
+    pub(super) fn cancel_run(&mut self, name: &ConnectorName, target: TargetState, origin: &Origin) {
+        let run = self
+            .tables
+            .connectors
+            .get(name)
+            .and_then(Connector::run_in_progress);
+        if let Some(run) = run.filter(|run| run.result.is_none()) {
             let number = run.number;
-            let result = RunResult::cancelled(*target);
+            let result = RunResult::cancelled(target);
             self.apply_run_step(name, &RunStep::Stop { number, result }, origin);
         }
     }

@@ -8,8 +8,8 @@ use super::events::Happened;
 use super::offsets::detail_of;
 use super::{Changed, Effect, Handled};
 use crate::{
-    ApplyError, Assignment, ClusterState, Holder, Leaving, MAX_TRACE_BYTES, PinChange, Reporter, Revocation,
-    Stale, Unit, UnitReport, UnitStatus, Worker,
+    ApplyError, Assignment, ClusterState, Holder, Leaving, MAX_TRACE_BYTES, Pin, Reporter, Revocation, Stale,
+    Unit, UnitReport, UnitStatus, Worker,
 };
 
 /// Requests a restart by giving the unit a new epoch. The status keeps its trace and version until the new run reports.
@@ -29,7 +29,7 @@ pub(crate) fn mark_unassigned(unit: &mut Unit) {
 }
 
 impl ClusterState {
-    /// Returns the sender's worker, or rejects the command unless it comes from the worker's current session (fencing).
+    /// Returns the sender's worker, or rejects the change unless it comes from the worker's current session (fencing).
     pub(super) fn reporting_worker(&self, from: &Reporter) -> Result<&Worker, ApplyError> {
         let worker = self
             .tables
@@ -121,13 +121,12 @@ impl ClusterState {
         effect
     }
 
-    pub(super) fn set_pins(&mut self, changes: &[PinChange]) {
-        for PinChange { unit, pin } in changes {
-            if let Some(unit) = self.tables.unit_mut(unit) {
-                unit.pin.clone_from(pin);
-                self.index.pin_changes += 1;
-            }
+    pub(super) fn set_pin(&mut self, unit: &UnitId, pin: Option<&Pin>) -> Effect {
+        if let Some(unit) = self.tables.unit_mut(unit) {
+            unit.pin = pin.cloned();
+            self.index.pin_changes += 1;
         }
+        Effect::NOTHING
     }
 
     /// Revokes a unit. Its holder must stop it and confirm before another worker can get it.

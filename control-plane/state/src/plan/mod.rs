@@ -1,5 +1,5 @@
-//! Placement: computes the commands needed to put each unit on exactly one live worker that has its plugin and matches
-//! its selector. Planning is level-triggered and stateless: once its commands are applied, planning again yields
+//! Placement: computes the changes needed to put each unit on exactly one live worker that has its plugin and matches
+//! its selector. Planning is level-triggered and stateless: once its changes are applied, planning again yields
 //! nothing.
 //!
 //! Moving a unit pauses it briefly, so moves are minimized. An unassigned unit goes to the worker with the fewest units
@@ -29,13 +29,13 @@ use towpath_types::WorkerId;
 use self::board::{Board, Kind, Origin};
 pub use self::fit::{PlacementError, WithoutKafka};
 use self::survey::UnitInventory;
-use crate::{Assignment, ClusterState, Command, Loads, Revocation};
+use crate::{Assignment, Change, ClusterState, Loads, Revocation};
 
 /// The maximum number of concurrent moves, so that a joining or draining worker does not stop everything at once.
 pub const MAX_MOVES_IN_FLIGHT: usize = 32;
 
-/// The maximum number of units in one command, which keeps a Raft log entry well below a megabyte.
-const MAX_UNITS_PER_COMMAND: usize = 1_000;
+/// The maximum number of units in one change, which keeps a Raft log entry well below a megabyte.
+const MAX_UNITS_PER_CHANGE: usize = 1_000;
 
 /// The workers that can currently accept or release units. A registered worker outside this set keeps its units until
 /// it is removed, but gets no new ones.
@@ -76,11 +76,11 @@ pub enum Tolerance {
 }
 
 /// Plans with the default [`Policy`].
-pub fn plan(state: &ClusterState, live: &LiveWorkers) -> Vec<Command> {
+pub fn plan(state: &ClusterState, live: &LiveWorkers) -> Vec<Change> {
     plan_with(state, live, Policy::default())
 }
 
-pub fn plan_with(state: &ClusterState, live: &LiveWorkers, policy: Policy<'_>) -> Vec<Command> {
+pub fn plan_with(state: &ClusterState, live: &LiveWorkers, policy: Policy<'_>) -> Vec<Change> {
     let mut board = Board::new(state, live, policy.zone_label);
     let mut survey = survey::survey(state, live, policy.loads, &mut board);
     board.sort_workers();
@@ -105,13 +105,13 @@ pub fn plan_with(state: &ClusterState, live: &LiveWorkers, policy: Policy<'_>) -
     });
     revocations.extend(moves::rebalance(&mut board, Kind::Connector, left(&revocations)));
 
-    let mut commands = unassign(&revocations);
+    let mut changes = unassign(&revocations);
     // With no moves planned or in flight, every new worker has received its share.
     if revocations.is_empty() && survey.in_flight == 0 {
-        commands.extend(settle(board.unsettled()));
+        changes.extend(settle(board.unsettled()));
     }
-    commands.extend(assign(&board.into_assignments()));
-    commands
+    changes.extend(assign(&board.into_assignments()));
+    changes
 }
 
 /// Plans the moves of the units that are misplaced, pinned elsewhere or on a draining worker. Only misplaced units may
@@ -153,26 +153,26 @@ fn required_moves<'a>(
     revocations
 }
 
-fn unassign(revocations: &[Revocation]) -> Vec<Command> {
-    let parts = revocations.chunks(MAX_UNITS_PER_COMMAND);
+fn unassign(revocations: &[Revocation]) -> Vec<Change> {
+    let parts = revocations.chunks(MAX_UNITS_PER_CHANGE);
     parts
-        .map(|part| Command::UnassignUnits {
+        .map(|part| Change::UnassignUnits {
             revocations: part.to_vec(),
             settled: Vec::new(),
-            pins: Vec::new(),
         })
         .collect()
 }
 
-fn assign(assignments: &[Assignment]) -> impl Iterator<Item = Command> {
-    let parts = assignments.chunks(MAX_UNITS_PER_COMMAND);
-    parts.map(|part| Command::assign(part.to_vec()))
+fn assign(assignments: &[Assignment]) -> impl Iterator<Item = Change> {
+    let parts = assignments.chunks(MAX_UNITS_PER_CHANGE);
+    parts.map(|part| Change::AssignUnits {
+        assignments: part.to_vec(),
+    })
 }
 
-fn settle(settled: Vec<WorkerId>) -> Option<Command> {
-    (!settled.is_empty()).then(|| Command::UnassignUnits {
+fn settle(settled: Vec<WorkerId>) -> Option<Change> {
+    (!settled.is_empty()).then(|| Change::UnassignUnits {
         revocations: Vec::new(),
         settled,
-        pins: Vec::new(),
     })
 }

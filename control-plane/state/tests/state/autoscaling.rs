@@ -1,6 +1,6 @@
 //! The autoscaler, against a model of a sink whose tasks each deliver 1,000 records per second.
 
-use towpath_state::{Autoscaler, Autoscaling, Command, Expect, LagSample};
+use towpath_state::{Autoscaler, Autoscaling, Change, Expect, LagSample};
 use towpath_types::{ConnectorKind, TargetState};
 
 use crate::cluster::{Cluster, SOURCE, config, instance, name};
@@ -105,7 +105,7 @@ fn a_short_burst_or_a_stuck_sink_adds_no_task() {
 #[test]
 fn connector_instance_receives_the_current_task_count() {
     let mut cluster = Cluster::with_workers(1);
-    let put = |max| Command::PutConnector {
+    let put = |max| Change::PutConnector {
         name: name("s"),
         config: config(&[
             ("connector.class", SOURCE),
@@ -116,6 +116,8 @@ fn connector_instance_receives_the_current_task_count() {
         expect: Expect::Any,
         initial_state: TargetState::Running,
         implementation: None,
+        user_state: None,
+        difference: None,
     };
     let count = |cluster: &Cluster| {
         let desired = cluster.state.desired_units(&"w1".into());

@@ -1,7 +1,7 @@
 //! Backups, and restoring a new cluster from one.
 
 use towpath_state::{
-    ApplyError, BackupError, ClusterState, Command, OffsetChange, OffsetCommit, RestartFilter, RestartScope,
+    ApplyError, BackupError, Change, ClusterState, OffsetChange, OffsetCommit, RestartFilter, RestartScope,
     SourceOffset, SourcePartition,
 };
 use towpath_types::{UnitState, WorkerId};
@@ -41,8 +41,8 @@ fn invalid_backup_is_rejected_with_the_reason_and_a_hint() {
         (&[GOLDEN, b"x"].concat(), "it is damaged: more follows"),
         (&with("FileSource", "FileSourcE"), "it is damaged: its checksum"),
         (
-            &with(r#"{"towpath_backup":1,"#, r#"{"towpath_backup":2,"else":0,"#),
-            "written by a newer version (format 2, this build reads up to 1): restore it with that version",
+            &with(r#"{"towpath_backup":1,"#, r#"{"towpath_backup":3,"else":0,"#),
+            "written by a newer version (format 3, this build reads up to 2): restore it with that version",
         ),
     ] {
         let refusal = refusal(file);
@@ -95,7 +95,7 @@ fn running() -> Cluster {
         without_transactions: false,
     };
     let from = cluster.reporter("w1");
-    cluster.must(Command::CommitOffsets {
+    cluster.must(Change::CommitOffsets {
         from,
         commits: vec![commit],
     });
@@ -140,7 +140,7 @@ fn restored_cluster_fences_sessions_and_epochs_of_the_old_cluster() {
     let saved = ClusterState::from_backup(&old.state.to_backup()).unwrap();
     // The old cluster keeps running for a while after the backup.
     for _ in 0..50 {
-        old.must(Command::RestartUnits {
+        old.must(Change::RestartUnits {
             name: name("orders"),
             scope: RestartScope::ConnectorAndTasks,
             filter: RestartFilter::All,
@@ -153,11 +153,11 @@ fn restored_cluster_fences_sessions_and_epochs_of_the_old_cluster() {
 
     // Sessions of the old cluster are rejected, and their units must stop before they are reassigned.
     let running = report(unit.clone(), last, UnitState::Running);
-    let command = Command::ReportUnitStates {
+    let change = Change::ReportUnitStates {
         from: old.reporter("w1"),
         reports: vec![running],
     };
-    let refused = new.refusal(command);
+    let refused = new.refusal(change);
     assert!(matches!(refused, ApplyError::SessionOver { .. }), "{refused}");
     new.reconnect("w1", &[(unit.clone(), last)]);
     new.reconcile();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use towpath_state::{
-    ClusterState, Command, EventKind, Loads, MAX_MOVES_IN_FLIGHT, Pace, Pin, Policy, Usage, plan_with,
+    Change, ClusterState, EventKind, Loads, MAX_MOVES_IN_FLIGHT, Pace, Pin, Policy, Usage, plan_with,
 };
 use towpath_types::{UnitId, WorkerId};
 
@@ -55,7 +55,7 @@ impl Led {
     fn join(&mut self, worker: &str, zone: &str) {
         let mut registration = registration(worker, worker, &[SOURCE]);
         registration.labels.insert("zone".to_owned(), zone.to_owned());
-        self.cluster.must(Command::RegisterWorker(registration));
+        self.cluster.must(Change::RegisterWorker(registration));
     }
 
     /// Returns a number from 0 to 1.
@@ -97,15 +97,15 @@ impl Led {
                 loads: (!self.cores.is_empty()).then_some(&self.loads),
                 tolerance: tolerance.take(),
             };
-            let commands = plan_with(&self.cluster.state, &self.cluster.live(), policy);
-            if commands.is_empty() {
+            let changes = plan_with(&self.cluster.state, &self.cluster.live(), policy);
+            if changes.is_empty() {
                 return moves;
             }
-            for command in commands {
-                if let Command::UnassignUnits { revocations, .. } = &command {
+            for change in changes {
+                if let Change::UnassignUnits { revocations, .. } = &change {
                     moves += revocations.len();
                 }
-                self.cluster.must(command);
+                self.cluster.must(change);
             }
             for worker in self.cluster.state.workers().keys().cloned().collect::<Vec<_>>() {
                 self.cluster.obey(&worker);
@@ -160,7 +160,10 @@ impl Led {
             worker: worker.into(),
             reason: "requested by alice".into(),
         });
-        self.cluster.must(Command::pin(unit.clone(), pin));
+        self.cluster.must(Change::SetPin {
+            unit: unit.clone(),
+            pin,
+        });
     }
 }
 
@@ -304,10 +307,9 @@ fn disconnected_worker_tasks_still_count_towards_zone_balance() {
     led.cluster.put("c", &[("tasks.max", "4")]).unwrap();
     led.settle(None);
     led.join("w3", "a");
-    led.cluster.must(Command::UnassignUnits {
+    led.cluster.must(Change::UnassignUnits {
         revocations: Vec::new(),
         settled: vec!["w3".into()],
-        pins: Vec::new(),
     });
     let live = ["w2", "w3"].map(WorkerId::new).into_iter().collect();
     let policy = Policy {
@@ -333,7 +335,7 @@ fn rebalance_does_not_move_pinned_tasks() {
     let units: Vec<UnitId> = led.cores.keys().cloned().collect();
     let revision = led.cluster.state.revision();
     units.iter().for_each(|unit| led.pin(unit, Some("w1")));
-    assert_eq!(led.cluster.state.revision(), revision, "older nodes ignore pins");
+    assert_eq!(led.cluster.state.revision(), revision, "a pin raises no revision");
     assert_eq!(led.settle(None), 20);
     assert_eq!(led.move_reasons(), ["requested by alice"; 20]);
     led.change_leader();

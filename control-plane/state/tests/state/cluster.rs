@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use towpath_state::{
-    Applied, ApplyError, Assignment, ClusterState, Command, Detail, Expect, HeldUnit, LiveWorkers, Origin,
+    Applied, ApplyError, Assignment, Change, ClusterState, Detail, Expect, HeldUnit, LiveWorkers, Origin,
     Outcome, Plugin, Registration, RemovalReason, Replaces, Reporter, UnitReport, plan,
 };
 use towpath_types::{
@@ -20,7 +20,7 @@ const MAX_ROUNDS: usize = 400;
 pub(crate) struct Cluster {
     pub(crate) state: ClusterState,
     sessions: u32,
-    /// The simulated clock, which advances one second per command.
+    /// The simulated clock, which advances one second per change.
     pub(crate) now_ms: u64,
 }
 
@@ -94,22 +94,22 @@ impl Cluster {
         cluster
     }
 
-    pub(crate) fn apply(&mut self, command: Command) -> Outcome {
+    pub(crate) fn apply(&mut self, change: Change) -> Outcome {
         self.now_ms += 1_000;
         let origin = Origin {
             at_ms: self.now_ms,
-            ..Origin::default()
+            by: None,
         };
-        self.state.apply_from(&command, Some(&origin))
+        self.state.apply_from(&change, Some(&origin))
     }
 
-    pub(crate) fn must(&mut self, command: Command) -> Detail {
-        self.apply(command).unwrap().detail
+    pub(crate) fn must(&mut self, change: Change) -> Detail {
+        self.apply(change).unwrap().detail
     }
 
-    pub(crate) fn refusal(&mut self, command: Command) -> ApplyError {
+    pub(crate) fn refusal(&mut self, change: Change) -> ApplyError {
         let before = self.state.clone();
-        let refusal = self.apply(command).unwrap_err();
+        let refusal = self.apply(change).unwrap_err();
         assert!(self.state == before, "a refusal changes nothing");
         refusal
     }
@@ -121,7 +121,7 @@ impl Cluster {
     pub(crate) fn join_with(&mut self, worker: &str, classes: &[&str]) -> Reporter {
         self.sessions += 1;
         let session = format!("{worker}-session-{}", self.sessions);
-        self.must(Command::RegisterWorker(registration(worker, &session, classes)));
+        self.must(Change::RegisterWorker(registration(worker, &session, classes)));
         self.reporter(worker)
     }
 
@@ -143,13 +143,13 @@ impl Cluster {
                 epoch: *epoch,
             })
             .collect();
-        self.must(Command::RegisterWorker(registration));
+        self.must(Change::RegisterWorker(registration));
         self.reporter(worker)
     }
 
     pub(crate) fn remove(&mut self, worker: &str) {
         let from = self.reporter(worker);
-        self.must(Command::RemoveWorker {
+        self.must(Change::RemoveWorker {
             from,
             reason: RemovalReason::LeaseExpired,
         });
@@ -180,13 +180,15 @@ impl Cluster {
         if !config.contains_key("connector.class") {
             config.insert("connector.class", SOURCE);
         }
-        self.apply(Command::PutConnector {
+        self.apply(Change::PutConnector {
             name: name(connector),
             config: Arc::new(config),
             kind: ConnectorKind::Source,
             expect,
             initial_state,
             implementation: None,
+            user_state: None,
+            difference: None,
         })
     }
 
@@ -197,10 +199,7 @@ impl Cluster {
     }
 
     pub(crate) fn target(&mut self, connector: &str, target: TargetState) {
-        self.must(Command::SetTargetState {
-            name: name(connector),
-            target,
-        });
+        self.must(Change::set_target(name(connector), target));
     }
 
     pub(crate) fn epoch(&self, unit: &UnitId) -> Epoch {
@@ -217,14 +216,14 @@ impl Cluster {
 
     pub(crate) fn report(&mut self, worker: &str, reports: Vec<UnitReport>) -> Outcome {
         let from = self.reporter(worker);
-        self.apply(Command::ReportUnitStates { from, reports })
+        self.apply(Change::ReportUnitStates { from, reports })
     }
 
     pub(crate) fn put_tasks(&mut self, connector: &str, configs: Vec<Arc<ConnectorConfig>>) -> Outcome {
         let unit = instance(connector);
         let from = self.reporter(self.owner(&unit).unwrap());
         let epoch = self.epoch(&unit);
-        self.apply(Command::PutTaskConfigs {
+        self.apply(Change::PutTaskConfigs {
             from,
             connector: name(connector),
             epoch,
@@ -236,16 +235,16 @@ impl Cluster {
         self.state.workers().keys().cloned().collect()
     }
 
-    pub(crate) fn plan(&self) -> Vec<Command> {
+    pub(crate) fn plan(&self) -> Vec<Change> {
         plan(&self.state, &self.live())
     }
 
-    /// Runs one round of the reconcile loop, with no worker activity. Returns whether it issued any command.
+    /// Runs one round of the reconcile loop, with no worker activity. Returns whether it issued any change.
     pub(crate) fn reconcile(&mut self) -> bool {
-        let commands = self.plan();
-        let is_work = !commands.is_empty();
-        for command in commands {
-            self.must(command);
+        let changes = self.plan();
+        let is_work = !changes.is_empty();
+        for change in changes {
+            self.must(change);
         }
         is_work
     }
@@ -280,7 +279,7 @@ impl Cluster {
             };
             reports.push(report(desired.unit, desired.epoch, state));
         }
-        self.must(Command::ReportUnitStates {
+        self.must(Change::ReportUnitStates {
             from: from.clone(),
             reports,
         });
@@ -301,7 +300,7 @@ impl Cluster {
                 .map(|number| config(&[("task", &number.to_string())]))
                 .collect();
             let connector = desired.unit.connector_name().clone();
-            let outcome = self.apply(Command::PutTaskConfigs {
+            let outcome = self.apply(Change::PutTaskConfigs {
                 from: from.clone(),
                 connector,
                 epoch: desired.epoch,
@@ -318,9 +317,11 @@ impl Cluster {
     }
 
     pub(crate) fn assign(&mut self, unit: UnitId, worker: &str) {
-        self.must(Command::assign(vec![Assignment {
-            unit,
-            worker: worker.into(),
-        }]));
+        self.must(Change::AssignUnits {
+            assignments: vec![Assignment {
+                unit,
+                worker: worker.into(),
+            }],
+        });
     }
 }

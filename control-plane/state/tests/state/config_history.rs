@@ -1,30 +1,29 @@
 //! Retention of a connector's configuration history.
 
-use towpath_state::{ClusterState, Command, Expect, Origin};
+use towpath_state::{Change, ClusterState, Expect, Origin};
 use towpath_types::{ConnectorKind, TargetState};
 
 use crate::cluster::{config, name};
 
-fn put(topic: &str) -> Command {
+fn put(topic: &str) -> Change {
     put_config(&[("topic", topic)])
 }
 
-fn put_config(entries: &[(&str, &str)]) -> Command {
-    Command::PutConnector {
+fn put_config(entries: &[(&str, &str)]) -> Change {
+    Change::PutConnector {
         name: name("orders"),
         config: config(entries),
         kind: ConnectorKind::Source,
         expect: Expect::Any,
         initial_state: TargetState::Running,
         implementation: None,
+        user_state: None,
+        difference: None,
     }
 }
 
 fn submit(state: &mut ClusterState, topics: &str) {
-    let origin = Origin {
-        keeps_history: true,
-        ..Origin::default()
-    };
+    let origin = Origin::default();
     for topic in topics.split(' ') {
         state.apply_from(&put(topic), Some(&origin)).unwrap();
     }
@@ -63,27 +62,26 @@ fn history_survives_a_backup_and_is_deleted_with_the_connector() {
         .unwrap()
         .into_restored();
     assert_eq!(kept(&state), "sb");
-    state
-        .apply(&Command::DeleteConnector { name: name("orders") })
-        .unwrap();
+    state.apply(&Change::delete(name("orders"))).unwrap();
     assert!(!String::from_utf8(state.encode()).unwrap().contains("s3cret"));
 }
 
 #[test]
-fn history_restarts_after_a_change_by_an_older_version() {
+fn history_restarts_after_a_change_that_an_early_release_logged() {
     let mut state = ClusterState::new();
     submit(&mut state, "a b");
-    state.apply_from(&put("c"), Some(&Origin::default())).unwrap();
+    let body = put("c");
+    let without_history = serde_json::json!({"version": 1, "body": body, "origin": {"at_ms": 0}});
+    state
+        .apply_item(serde_json::from_value(without_history).unwrap())
+        .unwrap();
     submit(&mut state, "d");
     assert_eq!(kept(&state), "cd");
 }
 
 #[test]
 fn history_and_backups_keep_only_the_passwords_that_are_still_in_use() {
-    let origin = Origin {
-        keeps_history: true,
-        ..Origin::default()
-    };
+    let origin = Origin::default();
     let before = [
         ("db.password", "leaked-1"),
         ("db.url", "postgresql://me:leaked-2@db/shop"),

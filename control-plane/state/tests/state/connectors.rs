@@ -1,12 +1,12 @@
-//! User commands: create, edit, pause, stop, restart, delete.
+//! User changes: create, edit, pause, stop, restart, delete.
 
-use towpath_state::{ApplyError, Command, Detail, Expect, RestartFilter, RestartScope};
+use towpath_state::{ApplyError, Change, Detail, Expect, RestartFilter, RestartScope};
 use towpath_types::{Revision, TargetState, TaskNumber, UnitState};
 
 use crate::cluster::{Cluster, config, instance, name, task};
 
-fn restart(connector: &str, scope: RestartScope, filter: RestartFilter) -> Command {
-    Command::RestartUnits {
+fn restart(connector: &str, scope: RestartScope, filter: RestartFilter) -> Change {
+    Change::RestartUnits {
         name: name(connector),
         scope,
         filter,
@@ -239,7 +239,7 @@ fn no_op_commands_do_not_change_the_revision() {
         RestartScope::ConnectorAndTasks,
         RestartFilter::OnlyFailed,
     ));
-    cluster.must(Command::ResetTopics {
+    cluster.must(Change::ResetTopics {
         connector: name("unknown"),
     });
     assert_eq!(cluster.state.revision(), before);
@@ -249,14 +249,14 @@ fn no_op_commands_do_not_change_the_revision() {
 fn delete_removes_the_connector_its_status_and_its_tasks() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
-    let refusal = cluster.refusal(Command::DeleteConnector { name: name("other") });
+    let refusal = cluster.refusal(Change::delete(name("other")));
     assert_eq!(
         refusal,
         ApplyError::ConnectorNotFound {
             connector: name("other")
         }
     );
-    cluster.must(Command::DeleteConnector { name: name("orders") });
+    cluster.must(Change::delete(name("orders")));
     assert!(cluster.state.connector_info("orders").is_none());
     assert!(cluster.state.status("orders").is_none());
     assert!(cluster.state.task_configs("orders").is_none());
@@ -272,7 +272,7 @@ fn recreated_connector_waits_for_the_old_runs_to_end() {
     cluster.running("orders", 1);
     let old_owner = cluster.owner(&instance("orders")).unwrap().to_owned();
     let old_epoch = cluster.epoch(&instance("orders"));
-    cluster.must(Command::DeleteConnector { name: name("orders") });
+    cluster.must(Change::delete(name("orders")));
     cluster.put("orders", &[]).unwrap();
     cluster.reconcile();
     assert_eq!(
@@ -317,7 +317,7 @@ fn desired_units_include_connector_and_task_configs() {
 #[test]
 fn setting_the_same_log_level_keeps_its_last_modified_time() {
     let mut cluster = Cluster::default();
-    let set = |level: &str, at_ms| Command::SetLoggerLevel {
+    let set = |level: &str, at_ms| Change::SetLoggerLevel {
         logger: "towpath".to_owned(),
         level: level.parse().unwrap(),
         at_ms,

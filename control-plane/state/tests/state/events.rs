@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use towpath_state::{
-    Caller, Command, Difference, Event, EventKind, Expect, KeyChange, MAX_EVENT_BYTES,
+    Caller, Change, Difference, Event, EventKind, Expect, KeyChange, MAX_EVENT_BYTES,
     MAX_EVENTS_PER_CONNECTOR, Origin, RestartFilter, RestartScope, UnitReport,
 };
 use towpath_types::{ConnectorKind, Revision, TargetState, UnitState};
@@ -18,15 +18,16 @@ fn alice() -> Arc<Caller> {
 }
 
 impl Cluster {
-    fn asked(&mut self, command: Command, difference: Option<Difference>) {
+    fn asked(&mut self, mut change: Change, described: Option<Difference>) {
+        if let Change::PutConnector { difference, .. } = &mut change {
+            *difference = described;
+        }
         self.now_ms += 1_000;
         let origin = Origin {
             at_ms: self.now_ms,
             by: Some(alice()),
-            difference,
-            ..Origin::default()
         };
-        self.state.apply_from(&command, Some(&origin)).unwrap();
+        self.state.apply_from(&change, Some(&origin)).unwrap();
     }
 
     fn fail(&mut self, number: u32, message: &str) {
@@ -82,22 +83,24 @@ fn shown(event: &Event) -> String {
         .unwrap_or_default()
 }
 
-fn restart() -> Command {
-    Command::RestartUnits {
+fn restart() -> Change {
+    Change::RestartUnits {
         name: name("orders"),
         scope: RestartScope::ConnectorAndTasks,
         filter: RestartFilter::All,
     }
 }
 
-fn put(topic: &str) -> Command {
-    Command::PutConnector {
+fn put(topic: &str) -> Change {
+    Change::PutConnector {
         name: name("orders"),
         config: config(&[("connector.class", crate::cluster::SOURCE), ("topic", topic)]),
         kind: ConnectorKind::Source,
         expect: Expect::Any,
         initial_state: TargetState::Running,
         implementation: None,
+        user_state: None,
+        difference: None,
     }
 }
 
@@ -111,7 +114,7 @@ fn connector_events_are_kept_after_deletion() {
     cluster.settle();
     cluster.target("orders", TargetState::Running);
     cluster.settle();
-    cluster.asked(Command::DeleteConnector { name: name("orders") }, None);
+    cluster.asked(Change::delete(name("orders")), None);
     assert_eq!(
         cluster.event_lines("orders"),
         [
@@ -232,13 +235,7 @@ fn oldest_events_are_evicted_first_and_failures_do_not_evict_changes() {
         cluster.asked(restart(), None);
         cluster.fail(0, &number.to_string());
         let target = [TargetState::Paused, TargetState::Running][number % 2];
-        cluster.asked(
-            Command::SetTargetState {
-                name: name("orders"),
-                target,
-            },
-            None,
-        );
+        cluster.asked(Change::set_target(name("orders"), target), None);
     }
     let events = cluster.state.events_of(&name("orders"));
     assert_eq!(events.len(), MAX_EVENTS_PER_CONNECTOR);
@@ -262,12 +259,12 @@ fn event_log_stays_within_its_byte_limit() {
         more: 0,
     };
     for number in 0..3_000 {
-        let mut command = put(&number.to_string());
-        if let Command::PutConnector { name: of, .. } = &mut command {
+        let mut change = put(&number.to_string());
+        if let Change::PutConnector { name: of, .. } = &mut change {
             *of = name(&format!("connector-{}", number / 2));
         }
         let from = cluster.state.revision().get();
-        cluster.asked(command, Some(difference(from)));
+        cluster.asked(change, Some(difference(from)));
     }
     let bytes = cluster.state.encode().len();
     assert!(bytes < MAX_EVENT_BYTES, "{bytes}");

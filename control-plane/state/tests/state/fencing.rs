@@ -1,13 +1,13 @@
 //! Fencing: stale sessions and runs are rejected, and a unit never has two holders.
 
-use towpath_state::{ApplyError, Command, Detail, FenceOrder, Reporter, Revocation, Stale};
+use towpath_state::{ApplyError, Change, Detail, FenceOrder, Reporter, Revocation, Stale};
 use towpath_types::{Epoch, UnitState};
 
 use crate::cluster::{Cluster, config, instance, name, report, task};
 
 fn revoke(cluster: &mut Cluster, unit: towpath_types::UnitId) {
     let worker = cluster.owner(&unit).unwrap().into();
-    cluster.must(Command::UnassignUnits {
+    cluster.must(Change::UnassignUnits {
         revocations: vec![Revocation {
             unit,
             worker,
@@ -15,7 +15,6 @@ fn revoke(cluster: &mut Cluster, unit: towpath_types::UnitId) {
             reason: None,
         }],
         settled: Vec::new(),
-        pins: Vec::new(),
     });
 }
 
@@ -35,28 +34,28 @@ fn all_commands_from_a_stale_session_are_rejected() {
         session: old.session.clone(),
     };
     assert_eq!(
-        cluster.refusal(Command::ReportUnitStates {
+        cluster.refusal(Change::ReportUnitStates {
             from: old.clone(),
             reports
         }),
         over
     );
     assert_eq!(
-        cluster.refusal(Command::CommitOffsets {
+        cluster.refusal(Change::CommitOffsets {
             from: old.clone(),
             commits: Vec::new()
         }),
         over
     );
     assert_eq!(
-        cluster.refusal(Command::RecordTopics {
+        cluster.refusal(Change::RecordTopics {
             from: old.clone(),
             topics: Vec::new()
         }),
         over
     );
     let reason = towpath_state::RemovalReason::LeaseExpired;
-    assert_eq!(cluster.refusal(Command::RemoveWorker { from: old, reason }), over);
+    assert_eq!(cluster.refusal(Change::RemoveWorker { from: old, reason }), over);
 }
 
 #[test]
@@ -100,7 +99,7 @@ fn task_configs_from_a_stale_epoch_or_another_worker_are_rejected() {
     let old = cluster.epoch(&unit);
     cluster.put("orders", &[("x", "1")]).unwrap();
     let current = cluster.epoch(&unit);
-    let put = |from: Reporter, epoch| Command::PutTaskConfigs {
+    let put = |from: Reporter, epoch| Change::PutTaskConfigs {
         from,
         connector: name("orders"),
         epoch,
@@ -161,7 +160,7 @@ fn end_of_a_replaced_run_does_not_confirm_a_revocation() {
     let unit = task("orders", 0);
     let first = cluster.epoch(&unit);
     // Request a restart that the worker may be about to perform, and revoke the unit right after.
-    cluster.must(Command::RestartUnits {
+    cluster.must(Change::RestartUnits {
         name: name("orders"),
         scope: towpath_state::RestartScope::Task(0.into()),
         filter: towpath_state::RestartFilter::All,

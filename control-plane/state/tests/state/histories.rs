@@ -1,10 +1,10 @@
-//! Random histories of user commands, conflicting planner decisions, and workers that lag behind their assignments.
+//! Random histories of user changes, conflicting planner decisions, and workers that lag behind their assignments.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use proptest::prelude::*;
 use towpath_state::{
-    Assignment, Command, DesiredUnit, Expect, Release, RestartFilter, RestartScope, Revocation, UnitReport,
+    Assignment, Change, DesiredUnit, Expect, Release, RestartFilter, RestartScope, Revocation, UnitReport,
 };
 use towpath_types::{Epoch, TargetState, TaskNumber, UnitId, UnitState, WorkerId};
 
@@ -174,22 +174,17 @@ impl World {
                 );
                 outcome.unwrap();
             }
-            Step::Delete(connector) => self.user(Command::DeleteConnector {
-                name: name(CONNECTORS[connector]),
-            }),
+            Step::Delete(connector) => self.user(Change::delete(name(CONNECTORS[connector]))),
             Step::Target(connector, target) => {
-                self.user(Command::SetTargetState {
-                    name: name(CONNECTORS[connector]),
-                    target,
-                });
+                self.user(Change::set_target(name(CONNECTORS[connector]), target));
             }
-            Step::Restart(connector, scope) => self.user(Command::RestartUnits {
+            Step::Restart(connector, scope) => self.user(Change::RestartUnits {
                 name: name(CONNECTORS[connector]),
                 scope,
                 filter: RestartFilter::All,
             }),
             Step::Drain(worker, draining) => {
-                self.user(Command::SetDraining {
+                self.user(Change::SetDraining {
                     worker: WORKERS[worker].into(),
                     draining,
                     process: None,
@@ -217,7 +212,7 @@ impl World {
                     unit: unit_id(unit),
                     worker: WORKERS[worker].into(),
                 }];
-                self.user(Command::assign(assignments));
+                self.user(Change::AssignUnits { assignments });
             }
             Step::Unassign { unit } => {
                 if let Some(worker) = self.cluster.state.owner_of(&unit_id(unit)).cloned() {
@@ -227,10 +222,9 @@ impl World {
                         to: None,
                         reason: None,
                     }];
-                    self.user(Command::UnassignUnits {
+                    self.user(Change::UnassignUnits {
                         revocations,
                         settled: Vec::new(),
-                        pins: Vec::new(),
                     });
                 }
             }
@@ -250,9 +244,9 @@ impl World {
         }
     }
 
-    /// Applies a command and ignores rejection, because random commands may be invalid.
-    fn user(&mut self, command: Command) {
-        drop(self.cluster.apply(command));
+    /// Applies a change and ignores rejection, because random changes may be invalid.
+    fn user(&mut self, change: Change) {
+        drop(self.cluster.apply(change));
     }
 
     fn run_worker(&mut self, step: &Step, worker: usize) {
@@ -305,7 +299,7 @@ impl World {
                     .map(|number| config(&[("n", &number.to_string())]))
                     .collect();
                 let connector = connector.connector_name().clone();
-                drop(self.cluster.apply(Command::PutTaskConfigs {
+                drop(self.cluster.apply(Change::PutTaskConfigs {
                     from,
                     connector,
                     epoch,

@@ -1,6 +1,6 @@
 //! Tracking whether Kafka or the control plane has a connector's newest offsets.
 
-use towpath_state::{Command, KafkaOffsets, OffsetChange, OffsetCommit, SourceOffset, SourcePartition};
+use towpath_state::{Change, KafkaOffsets, OffsetChange, OffsetCommit, SourceOffset, SourcePartition};
 use towpath_types::{Epoch, TargetState, UnitId};
 
 use crate::cluster::{Cluster, name, task};
@@ -27,7 +27,7 @@ fn commit(cluster: &mut Cluster, unit: &UnitId, changes: Vec<OffsetChange>, in_k
         without_transactions: false,
     }];
     let from = cluster.reporter("w1");
-    cluster.must(Command::CommitOffsets { from, commits });
+    cluster.must(Change::CommitOffsets { from, commits });
     epoch
 }
 
@@ -114,7 +114,7 @@ fn non_transactional_kafka_commit_records_no_tasks_to_fence() {
         without_transactions: true,
     }];
     let from = cluster.reporter("w1");
-    cluster.must(Command::CommitOffsets { from, commits });
+    cluster.must(Change::CommitOffsets { from, commits });
     assert_eq!(
         marks(&cluster),
         KafkaOffsets {
@@ -132,12 +132,12 @@ fn user_offset_change_is_marked_newer_unless_also_written_to_kafka() {
     commit(&mut cluster, &task("c", 0), vec![change("{}", 1)], &["offsets"]);
     cluster.target("c", TargetState::Stopped);
     cluster.settle();
-    let alter = |in_kafka: &[&str]| Command::AlterOffsets {
+    let alter = |in_kafka: &[&str]| Change::AlterOffsets {
         connector: name("c"),
         changes: vec![change("{}", 7)],
         in_kafka: in_kafka.iter().map(|topic| (*topic).to_owned()).collect(),
     };
-    let reset = |in_kafka: &[&str]| Command::ResetOffsets {
+    let reset = |in_kafka: &[&str]| Change::ResetOffsets {
         connector: name("c"),
         in_kafka: in_kafka.iter().map(|topic| (*topic).to_owned()).collect(),
     };
@@ -162,7 +162,7 @@ fn recreated_connector_fences_the_tasks_of_the_deleted_one() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("c", 3);
     commit(&mut cluster, &task("c", 2), Vec::new(), &["offsets"]);
-    cluster.must(Command::DeleteConnector { name: name("c") });
+    cluster.must(Change::delete(name("c")));
     cluster.settle();
     assert_eq!(cluster.state.task_numbers_in_use("c"), 3);
     cluster.running("c", 1);

@@ -18,6 +18,7 @@ mod native_or_java;
 mod offsets;
 mod placement;
 mod predecessors;
+mod protocols;
 mod restarts;
 mod scale;
 mod selectors;

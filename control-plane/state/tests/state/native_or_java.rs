@@ -1,17 +1,19 @@
 //! Connectors whose class is installed both natively and as a jar.
 
-use towpath_state::{ClusterState, Command, PlacementError};
+use towpath_state::{ClusterState, PlacementError};
 use towpath_types::{ConnectorConfig, Implementation};
 
 use crate::cluster::{Cluster, instance};
-use crate::golden::{JAVA_COMMANDS, commands};
+use crate::golden::{JAVA_COMMANDS, apply_line};
 
 #[test]
 fn java_connector_is_assigned_only_to_a_worker_with_its_jar() {
-    let [native_worker, connector, java_worker]: [Command; 3] = commands(JAVA_COMMANDS).try_into().unwrap();
+    let [native_worker, connector, java_worker] = Vec::from_iter(JAVA_COMMANDS.lines())[..] else {
+        panic!("three lines")
+    };
     let mut cluster = Cluster::with_workers(0);
-    cluster.must(native_worker);
-    cluster.must(connector);
+    apply_line(&mut cluster.state, native_worker);
+    apply_line(&mut cluster.state, connector);
     cluster.reconcile();
     assert_eq!(cluster.owner(&instance("orders")), None);
     let obstacle = cluster
@@ -22,7 +24,7 @@ fn java_connector_is_assigned_only_to_a_worker_with_its_jar() {
         "{obstacle:?}"
     );
 
-    cluster.must(java_worker);
+    apply_line(&mut cluster.state, java_worker);
     cluster.reconcile();
     let state = ClusterState::decode(&cluster.state.encode()).unwrap();
     assert_eq!(
@@ -34,9 +36,9 @@ fn java_connector_is_assigned_only_to_a_worker_with_its_jar() {
 
 #[test]
 fn only_a_changed_plugin_version_lets_a_native_connector_switch_to_a_jar() {
-    let [_, connector, _]: [Command; 3] = commands(JAVA_COMMANDS).try_into().unwrap();
+    let connector = JAVA_COMMANDS.lines().nth(1).unwrap();
     let mut cluster = Cluster::with_workers(0);
-    cluster.must(connector);
+    apply_line(&mut cluster.state, connector);
     let with_version = |version: &str| {
         let mut config = ConnectorConfig::new();
         config.insert("connector.plugin.version", version);

@@ -1,7 +1,7 @@
 //! Source offsets and active topics.
 
 use towpath_state::{
-    ApplyError, ClusterState, Command, Detail, OffsetChange, OffsetCommit, SourceOffset, SourcePartition,
+    ApplyError, Change, ClusterState, Detail, OffsetChange, OffsetCommit, SourceOffset, SourcePartition,
     TaskTopics,
 };
 use towpath_types::{Epoch, Revision, TargetState, UnitId, UnitState};
@@ -34,7 +34,7 @@ fn commit_from(
         without_transactions: false,
     }];
     let from = cluster.reporter(worker);
-    cluster.must(Command::CommitOffsets { from, commits })
+    cluster.must(Change::CommitOffsets { from, commits })
 }
 
 fn listed(cluster: &Cluster, connector: &str) -> Vec<(String, String)> {
@@ -117,18 +117,18 @@ fn command_lists_the_connectors_whose_offsets_it_may_change() {
         in_kafka: Vec::new(),
         without_transactions: false,
     });
-    let commit = Command::CommitOffsets {
+    let commit = Change::CommitOffsets {
         from: Cluster::with_workers(1).reporter("w1"),
         commits: commits.into(),
     };
     let (orders, other) = (name("orders"), name("other"));
     assert_eq!(commit.changes_offsets_of(), [&orders, &other].into());
-    let reset = Command::ResetOffsets {
+    let reset = Change::ResetOffsets {
         connector: orders.clone(),
         in_kafka: Vec::new(),
     };
     assert_eq!(reset.changes_offsets_of(), [&orders].into());
-    let delete = Command::DeleteConnector { name: orders };
+    let delete = Change::delete(orders);
     assert!(delete.changes_offsets_of().is_empty(), "they outlive it");
 }
 
@@ -153,7 +153,7 @@ fn restarting_task_can_commit_offsets_until_its_new_epoch_reports() {
     cluster.running("orders", 1);
     let unit = task("orders", 0);
     let old = cluster.epoch(&unit);
-    cluster.must(Command::RestartUnits {
+    cluster.must(Change::RestartUnits {
         name: name("orders"),
         scope: towpath_state::RestartScope::Task(0.into()),
         filter: towpath_state::RestartFilter::All,
@@ -227,7 +227,7 @@ fn offsets_outlive_their_connector() {
     cluster.running("orders", 1);
     let (unit, epoch) = (task("orders", 0), cluster.epoch(&task("orders", 0)));
     commit(&mut cluster, &unit, epoch, vec![change("{}", Some(r#"{"p":1}"#))]);
-    cluster.must(Command::DeleteConnector { name: name("orders") });
+    cluster.must(Change::delete(name("orders")));
     assert_eq!(
         commit(&mut cluster, &unit, epoch, vec![change("{}", Some(r#"{"p":2}"#))]),
         Detail::Done
@@ -240,16 +240,16 @@ fn offsets_outlive_their_connector() {
 fn offsets_can_be_altered_or_reset_only_when_no_task_can_commit() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
-    let alter = || Command::AlterOffsets {
+    let alter = || Change::AlterOffsets {
         connector: name("orders"),
         changes: vec![change("{}", Some(r#"{"p":9}"#))],
         in_kafka: Vec::new(),
     };
-    let reset = || Command::ResetOffsets {
+    let reset = || Change::ResetOffsets {
         connector: name("orders"),
         in_kafka: Vec::new(),
     };
-    let unknown = Command::ResetOffsets {
+    let unknown = Change::ResetOffsets {
         connector: name("unknown"),
         in_kafka: Vec::new(),
     };
@@ -294,7 +294,7 @@ fn offsets_can_be_altered_or_reset_only_when_no_task_can_commit() {
 fn active_topics_accumulate_until_reset_or_connector_deletion() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
-    let used = |cluster: &Cluster, topics: &[&str]| Command::RecordTopics {
+    let used = |cluster: &Cluster, topics: &[&str]| Change::RecordTopics {
         from: cluster.reporter("w1"),
         topics: vec![TaskTopics {
             unit: task("orders", 0),
@@ -308,12 +308,12 @@ fn active_topics_accumulate_until_reset_or_connector_deletion() {
         cluster.state.topics("orders").unwrap().iter().collect::<Vec<_>>(),
         ["a", "b"]
     );
-    cluster.must(Command::ResetTopics {
+    cluster.must(Change::ResetTopics {
         connector: name("orders"),
     });
     assert!(cluster.state.topics("orders").unwrap().is_empty());
     cluster.must(used(&cluster, &["c"]));
-    cluster.must(Command::DeleteConnector { name: name("orders") });
+    cluster.must(Change::delete(name("orders")));
     assert!(cluster.state.topics("orders").is_none());
     cluster.running("orders", 1);
     assert!(cluster.state.topics("orders").unwrap().is_empty());
@@ -360,7 +360,7 @@ fn a_late_commit_does_not_overwrite_the_progress_of_another_worker() {
 
 #[test]
 fn a_late_commit_does_not_undo_a_reset_or_an_alteration() {
-    let changed_by = |command: Command| {
+    let changed_by = |command: Change| {
         after_late_commit(|cluster, _| {
             cluster.target("orders", TargetState::Stopped);
             let early = cluster.refusal(command.clone());
@@ -370,12 +370,12 @@ fn a_late_commit_does_not_undo_a_reset_or_an_alteration() {
             cluster.target("orders", TargetState::Running);
         })
     };
-    let reset = Command::ResetOffsets {
+    let reset = Change::ResetOffsets {
         connector: name("orders"),
         in_kafka: Vec::new(),
     };
     assert_eq!(changed_by(reset), None);
-    let alteration = Command::AlterOffsets {
+    let alteration = Change::AlterOffsets {
         connector: name("orders"),
         changes: at(1),
         in_kafka: Vec::new(),
@@ -387,7 +387,7 @@ fn a_late_commit_does_not_undo_a_reset_or_an_alteration() {
 fn late_commit_is_ignored_after_the_connector_is_recreated() {
     let stored = after_late_commit(|cluster, _| {
         cluster.remove("w1");
-        cluster.must(Command::DeleteConnector { name: name("orders") });
+        cluster.must(Change::delete(name("orders")));
         cluster.join("w2");
         cluster.running("orders", 1);
         cluster.remove("w2");

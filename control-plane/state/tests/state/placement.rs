@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use towpath_state::{Command, LiveWorkers, MAX_MOVES_IN_FLIGHT, plan};
+use towpath_state::{Change, LiveWorkers, MAX_MOVES_IN_FLIGHT, plan};
 use towpath_types::{UnitId, UnitState};
 
 use crate::cluster::{Cluster, SOURCE, instance, name, task};
@@ -176,7 +176,7 @@ fn deleting_connectors_does_not_move_other_units() {
     let epochs: Vec<_> = units.iter().map(|unit| cluster.epoch(unit)).collect();
     for number in (0..52).filter(|number| !stay.contains(number)) {
         let name = name(&format!("c{number}"));
-        cluster.must(Command::DeleteConnector { name });
+        cluster.must(Change::delete(name));
         cluster.settle();
     }
     for (unit, epoch) in units.iter().zip(epochs) {
@@ -200,9 +200,7 @@ fn large_task_count_imbalance_is_reduced() {
     for number in 0..60 {
         let connector = format!("c{number}");
         if cluster.owner(&task(&connector, 0)) == Some("w2") {
-            cluster.must(Command::DeleteConnector {
-                name: name(&connector),
-            });
+            cluster.must(Change::delete(name(&connector)));
         }
     }
     assert_eq!(tasks_by_worker(&cluster)["w2"], 0);
@@ -250,8 +248,8 @@ fn unresponsive_worker_keeps_its_units_but_gets_no_new_ones() {
     let live: LiveWorkers = std::iter::once("w2".into()).collect();
     assert_eq!(plan(&cluster.state, &live), []);
     cluster.put("more", &[]).unwrap();
-    for command in plan(&cluster.state, &live) {
-        cluster.must(command);
+    for change in plan(&cluster.state, &live) {
+        cluster.must(change);
     }
     assert_eq!(cluster.owner(&instance("more")), Some("w2"));
 }
@@ -260,7 +258,7 @@ fn unresponsive_worker_keeps_its_units_but_gets_no_new_ones() {
 fn draining_worker_is_emptied_once_another_worker_is_available() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 3);
-    cluster.must(Command::SetDraining {
+    cluster.must(Change::SetDraining {
         worker: "w1".into(),
         draining: true,
         process: None,
@@ -271,7 +269,7 @@ fn draining_worker_is_emptied_once_another_worker_is_available() {
     cluster.settle();
     assert_eq!(cluster.state.desired_units(&"w1".into()), []);
     assert_eq!(tasks_by_worker(&cluster)["w2"], 3);
-    cluster.must(Command::SetDraining {
+    cluster.must(Change::SetDraining {
         worker: "w1".into(),
         draining: false,
         process: None,
@@ -285,7 +283,7 @@ fn draining_worker_releases_one_unit_at_a_time() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 6);
     let held = cluster.state.desired_units(&"w1".into()).len();
-    cluster.must(Command::SetDraining {
+    cluster.must(Change::SetDraining {
         worker: "w1".into(),
         draining: true,
         process: None,

@@ -1,6 +1,6 @@
 //! What a CDC task is told about the earlier records in its topics.
 
-use towpath_state::{Command, OffsetChange, SourceOffset, SourcePartition, TaskTopics};
+use towpath_state::{Change, OffsetChange, SourceOffset, SourcePartition, TaskTopics};
 use towpath_types::TargetState::{Running, Stopped};
 use towpath_types::debezium::PREVIOUS_POSITION;
 
@@ -8,8 +8,8 @@ use crate::cluster::{Cluster, name, task};
 
 const CLASS: &str = "io.debezium.connector.mysql.MySqlConnector";
 
-fn alter(connector: &str, offset: Option<&str>) -> Command {
-    Command::AlterOffsets {
+fn alter(connector: &str, offset: Option<&str>) -> Change {
+    Change::AlterOffsets {
         connector: name(connector),
         changes: vec![OffsetChange {
             partition: SourcePartition::parse(r#"{"server": "db"}"#).unwrap(),
@@ -50,7 +50,7 @@ fn record_topic(cluster: &mut Cluster, connector: &str) {
         topics: vec!["db.s.a".to_owned()],
     }];
     let from = cluster.reporter("w");
-    cluster.must(Command::RecordTopics { from, topics });
+    cluster.must(Change::RecordTopics { from, topics });
 }
 
 fn with_stopped_source() -> Cluster {
@@ -69,7 +69,7 @@ fn with_stopped_source() -> Cluster {
 
 #[test]
 fn removed_offset_reaches_the_task_without_references_until_the_prefix_changes() {
-    let reset = Command::ResetOffsets {
+    let reset = Change::ResetOffsets {
         connector: name("old"),
         in_kafka: Vec::new(),
     };
@@ -110,7 +110,7 @@ fn new_source_replaces_only_a_stopped_one_with_its_prefix_and_tables() {
 #[test]
 fn deleted_source_is_a_predecessor_only_while_a_connector_uses_its_topics() {
     let mut cluster = with_stopped_source();
-    cluster.must(Command::DeleteConnector { name: name("old") });
+    cluster.must(Change::delete(name("old")));
     assert_eq!(start(&mut cluster, "first", "db", "s.a"), None);
     record_topic(&mut cluster, "first");
     assert_eq!(start(&mut cluster, "second", "db", "s.a").unwrap(), "{}");

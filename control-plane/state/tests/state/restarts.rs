@@ -1,12 +1,12 @@
 //! Restarts of connectors and tasks, including failed ones.
 
-use towpath_state::{ApplyError, Command, Detail, RestartFilter, RestartScope, UnitReport};
+use towpath_state::{ApplyError, Change, Detail, RestartFilter, RestartScope, UnitReport};
 use towpath_types::{TaskNumber, UnitState};
 
 use crate::cluster::{Cluster, instance, name, report, task};
 
-fn restart(connector: &str, scope: RestartScope, filter: RestartFilter) -> Command {
-    Command::RestartUnits {
+fn restart(connector: &str, scope: RestartScope, filter: RestartFilter) -> Change {
+    Change::RestartUnits {
         name: name(connector),
         scope,
         filter,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use towpath_state::{Command, PlacementError};
+use towpath_state::{Change, PlacementError};
 use towpath_types::{Selector, UnitState, parse_labels};
 
 use crate::cluster::{Cluster, SOURCE, instance, registration, task};
@@ -13,7 +13,7 @@ fn join(cluster: &mut Cluster, worker: &str, labels: &str) {
     let session = format!("{worker} with {labels}");
     let mut registration = registration(worker, &session, &[SOURCE]);
     registration.labels = parse_labels(labels).expect("the tests write labels well");
-    cluster.must(Command::RegisterWorker(registration));
+    cluster.must(Change::RegisterWorker(registration));
 }
 
 fn put(cluster: &mut Cluster, connector: &str, selector: &str) {
@@ -124,7 +124,7 @@ fn unassigned_reason_names_the_plugin_and_counts_draining_workers() {
         "no worker has the plugin `org.example.FileSource`: start one that has it"
     );
     cluster.join("w2");
-    cluster.must(Command::SetDraining {
+    cluster.must(Change::SetDraining {
         worker: "w2".into(),
         draining: true,
         process: None,

@@ -1,56 +1,71 @@
-//! Commands that are split across several Raft log entries.
+//! Changes that are split across several Raft log entries.
 
-use towpath_state::{ClusterState, Collected, Command, CommandPart, Expect};
-use towpath_types::{ConnectorKind, TargetState};
+use towpath_state::{Change, ClusterState, Expect, ItemOutcome, LogItem, Origin};
+use towpath_types::{ConnectorKind, Protocol, TargetState};
 
 use crate::cluster::{config, name};
 
-fn put(value: &str) -> Command {
-    Command::PutConnector {
+fn put(value: &str) -> Change {
+    Change::PutConnector {
         name: name("orders"),
         config: config(&[("connector.class", "FileSource"), ("text", value)]),
         kind: ConnectorKind::Source,
         expect: Expect::Any,
         initial_state: TargetState::Running,
         implementation: None,
+        user_state: None,
+        difference: None,
     }
 }
 
+fn parts(value: &str, id: &str) -> Vec<LogItem> {
+    LogItem::new(put(value), None, Protocol::CURRENT).split(id, 50)
+}
+
 #[test]
-fn split_command_is_reassembled_across_snapshots() {
-    let command = put(&"ä\"€\n𝄞".repeat(50));
-    for bytes in [4, 7, 100, 100_000] {
-        let parts = CommandPart::cut(&command, "a", bytes);
-        let mut state = ClusterState::new();
-        for (left, part) in (0..parts.len()).rev().zip(&parts) {
-            let part: CommandPart = serde_json::from_str(&serde_json::to_string(part).unwrap()).unwrap();
-            let collected = state.collect(&part).unwrap();
-            if left > 0 {
-                assert_eq!(collected, Collected::Unfinished);
-                state = ClusterState::decode(&state.encode()).unwrap();
-            } else {
-                assert_eq!(collected, Collected::Whole(Box::new(command.clone())));
+fn split_change_is_reassembled_across_snapshots() {
+    let change = put(&"ä\"€\n𝄞".repeat(50));
+    let origin = Origin { at_ms: 7, by: None };
+    let mut expected = ClusterState::new();
+    let outcome = expected.apply_from(&change, Some(&origin));
+
+    for protocol in [Protocol::PREVIOUS, Protocol::CURRENT] {
+        for bytes in [4, 7, 100, 100_000] {
+            let parts = LogItem::new(change.clone(), Some(origin.clone()), protocol).split("a", bytes);
+            let mut state = ClusterState::new();
+            for (left, part) in (0..parts.len()).rev().zip(&parts) {
+                let part: LogItem = serde_json::from_str(&serde_json::to_string(part).unwrap()).unwrap();
+                let applied = state.apply_item(part).unwrap();
+                if left > 0 {
+                    assert_eq!(applied, ItemOutcome::PartKept);
+                    state = ClusterState::decode(&state.encode()).unwrap();
+                } else {
+                    assert_eq!(applied, ItemOutcome::Applied(outcome.clone()));
+                }
             }
+            assert!(state == expected, "nothing is left of the parts");
         }
-        assert!(state == ClusterState::new(), "nothing is left of the parts");
     }
 }
 
 #[test]
-fn parts_of_different_commands_are_never_combined() {
-    let (one, two) = (
-        CommandPart::cut(&put("1"), "a", 50),
-        CommandPart::cut(&put("2"), "b", 50),
-    );
+fn parts_of_different_changes_are_never_combined() {
+    let one = parts("1", "a");
+    let two = parts("2", "b");
     assert!(one.len() > 2);
+    let mut expected = ClusterState::new();
+    let outcome = expected.apply(&put("2"));
+
     let mut state = ClusterState::new();
-    assert_eq!(state.collect(&one[0]).unwrap(), Collected::Unfinished);
-    assert_eq!(state.collect(&two[0]).unwrap(), Collected::Unfinished);
-    assert_eq!(state.collect(&one[1]).unwrap(), Collected::Missing);
-    assert_eq!(state.collect(&two[2]).unwrap(), Collected::Missing);
-    let last = two[1..].iter().map(|part| state.collect(part).unwrap()).last();
-    assert_eq!(last, Some(Collected::Whole(Box::new(put("2")))));
-    state.collect(&one[0]).unwrap();
-    assert_eq!(state.collect(&CommandPart::none()).unwrap(), Collected::Dropped);
-    assert!(state == ClusterState::new(), "what was given up takes no room");
+    let mut apply = |part: &LogItem| state.apply_item(part.clone()).unwrap();
+    assert_eq!(apply(&one[0]), ItemOutcome::PartKept);
+    assert_eq!(apply(&two[0]), ItemOutcome::PartKept);
+    assert_eq!(apply(&one[1]), ItemOutcome::PartsMissing);
+    assert_eq!(apply(&two[2]), ItemOutcome::PartsMissing);
+    let last = two[1..].iter().map(&mut apply).last();
+    assert_eq!(last, Some(ItemOutcome::Applied(outcome)));
+
+    apply(&one[0]);
+    assert_eq!(apply(&LogItem::discard_parts()), ItemOutcome::PartsDropped);
+    assert!(state == expected, "what was given up takes no room");
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use towpath_state::VerificationOutcome::{Different, Equal, Inconclusive};
 use towpath_state::{
-    ClusterState, Command, Expect, Origin, VerificationChange, VerificationCounts, VerificationOutcome,
+    Change, ClusterState, Expect, Origin, VerificationChange, VerificationCounts, VerificationOutcome,
     VerificationRequest, VerificationResult, VerificationStep, Verifications, VerifiedTables,
 };
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, TargetState};
@@ -13,19 +13,21 @@ fn name(text: &str) -> ConnectorName {
     ConnectorName::new(text).unwrap()
 }
 
-fn put(connector: &str, value: &str) -> Command {
-    Command::PutConnector {
+fn put(connector: &str, value: &str) -> Change {
+    Change::PutConnector {
         name: name(connector),
         config: Arc::new(ConnectorConfig::from_iter([("key", value)])),
         kind: ConnectorKind::Source,
         expect: Expect::Any,
         initial_state: TargetState::Running,
         implementation: None,
+        user_state: None,
+        difference: None,
     }
 }
 
-fn apply(state: &mut ClusterState, command: &Command) {
-    state.apply_from(command, Some(&Origin::default())).unwrap();
+fn apply(state: &mut ClusterState, change: &Change) {
+    state.apply_from(change, Some(&Origin::default())).unwrap();
 }
 
 fn cluster() -> ClusterState {
@@ -39,11 +41,9 @@ fn cluster() -> ClusterState {
 /// Applies the step twice, as after a lost response.
 fn log(state: &mut ClusterState, step: VerificationStep) {
     let connector = name("source");
-    let origin = Origin {
-        verifications: vec![VerificationChange { connector, step }; 2],
-        ..Origin::default()
-    };
-    state.apply_from(&Command::no_op(), Some(&origin)).unwrap();
+    let changes = vec![VerificationChange { connector, step }; 2];
+    let losses = Vec::new();
+    apply(state, &Change::Verifications { changes, losses });
 }
 
 fn start(state: &mut ClusterState, tables: &[&str], sink: Option<&str>) -> String {
@@ -76,29 +76,22 @@ fn end(state: &mut ClusterState, id: String, outcome: VerificationOutcome) -> &V
 
 #[test]
 fn verification_cannot_end_equal_after_its_source_or_sink_has_changed() {
-    let stop = |connector: &str| Command::SetTargetState {
-        name: name(connector),
-        target: TargetState::Stopped,
-    };
-    for (command, expected) in [
+    let stop = |connector: &str| Change::set_target(name(connector), TargetState::Stopped);
+    for (change, expected) in [
         (put("source", "2"), Inconclusive),
         (put("sink", "2"), Inconclusive),
         (stop("source"), Inconclusive),
         (stop("sink"), Inconclusive),
-        (Command::DeleteConnector { name: name("sink") }, Inconclusive),
+        (Change::delete(name("sink")), Inconclusive),
         (put("source", "1"), Equal),
         (put("other", "2"), Equal),
     ] {
         let mut state = cluster();
         let id = start(&mut state, &[], Some("sink"));
-        apply(&mut state, &command);
+        apply(&mut state, &change);
         let recent = &end(&mut state, id, Equal).recent;
         assert_eq!(recent.len(), 1);
-        assert_eq!(
-            recent[0].result.as_ref().unwrap().outcome,
-            expected,
-            "{command:?}"
-        );
+        assert_eq!(recent[0].result.as_ref().unwrap().outcome, expected, "{change:?}");
     }
 }
 
@@ -129,6 +122,6 @@ fn verifications_end_at_a_restore_and_are_deleted_with_their_source() {
         .unwrap()
         .into_restored();
     assert_eq!(state.verifications("source").unwrap().in_progress(), None);
-    apply(&mut state, &Command::DeleteConnector { name: name("source") });
+    apply(&mut state, &Change::delete(name("source")));
     assert_eq!(state.verifications("source"), None);
 }

@@ -1,6 +1,6 @@
 //! Worker registration, disconnection, reconnection and removal.
 
-use towpath_state::{ApplyError, Command, Registration, RemovalReason, Replaces};
+use towpath_state::{ApplyError, Change, Registration, RemovalReason, Replaces};
 use towpath_types::{TargetState, UnitState};
 
 use crate::cluster::{Cluster, instance, name, registration, task};
@@ -69,7 +69,7 @@ fn worker_returning_after_lease_expiry_keeps_unchanged_units() {
     let changed = (task("orders", 1), cluster.epoch(&task("orders", 1)));
     let gone = (task("deleted", 0), cluster.epoch(&task("orders", 1)));
     cluster.remove("w1");
-    cluster.must(Command::RestartUnits {
+    cluster.must(Change::RestartUnits {
         name: name("orders"),
         scope: towpath_state::RestartScope::Task(1.into()),
         filter: towpath_state::RestartFilter::All,
@@ -127,7 +127,7 @@ fn reconnect_confirms_that_unreported_units_have_stopped() {
 #[test]
 fn registering_twice_in_one_session_changes_nothing() {
     let mut cluster = Cluster::default();
-    let registration = Command::RegisterWorker(registration("w1", "s1", &["A"]));
+    let registration = Change::RegisterWorker(registration("w1", "s1", &["A"]));
     cluster.must(registration.clone());
     let before = cluster.state.revision();
     cluster.must(registration);
@@ -137,7 +137,7 @@ fn registering_twice_in_one_session_changes_nothing() {
 #[test]
 fn drain_survives_a_reconnect_but_not_a_worker_restart() {
     let mut cluster = Cluster::with_workers(1);
-    cluster.must(Command::SetDraining {
+    cluster.must(Change::SetDraining {
         worker: "w1".into(),
         draining: true,
         process: None,
@@ -152,11 +152,11 @@ fn drain_survives_a_reconnect_but_not_a_worker_restart() {
 fn register(cluster: &mut Cluster, session: &str, process: &str) {
     let mut registration = registration("w1", session, &["A"]);
     registration.process = Some(process.into());
-    cluster.must(Command::RegisterWorker(registration));
+    cluster.must(Change::RegisterWorker(registration));
 }
 
 fn drain(cluster: &mut Cluster, draining: bool) {
-    cluster.must(Command::SetDraining {
+    cluster.must(Change::SetDraining {
         worker: "w1".into(),
         draining,
         process: None,
@@ -189,7 +189,7 @@ fn a_drained_worker_that_was_restarted_takes_units_again() {
     register(&mut cluster, "s1", "p1");
     drain(&mut cluster, true);
     let from = cluster.reporter("w1");
-    cluster.must(Command::RemoveWorker {
+    cluster.must(Change::RemoveWorker {
         from,
         reason: RemovalReason::Left,
     });
@@ -205,9 +205,9 @@ fn a_drained_worker_that_was_restarted_takes_units_again() {
 }
 
 /// Returns a registration over a new connection, with no running units.
-fn after(session: &str, replaces: Replaces) -> Command {
+fn after(session: &str, replaces: Replaces) -> Change {
     let registration = registration("w1", session, &["A"]);
-    Command::RegisterWorker(Registration {
+    Change::RegisterWorker(Registration {
         replaces,
         ..registration
     })
@@ -238,7 +238,7 @@ fn stale_registration_is_rejected_after_a_newer_one() {
 fn drain_request_for_another_worker_process_is_rejected() {
     let mut cluster = Cluster::default();
     register(&mut cluster, "s1", "p2");
-    let of = |process: &str| Command::SetDraining {
+    let of = |process: &str| Change::SetDraining {
         worker: "w1".into(),
         draining: true,
         process: Some(process.into()),

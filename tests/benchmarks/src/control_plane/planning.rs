@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use towpath_state::{
-    ApplyError, ClusterState, Command, Expect, LiveWorkers, Loads, Plugin, Policy, Registration,
+    ApplyError, Change, ClusterState, Expect, LiveWorkers, Loads, Plugin, Policy, Registration,
     RemovalReason, Replaces, Reporter, Tolerance, Usage, plan_with,
 };
 use towpath_types::{
@@ -127,25 +127,27 @@ impl Cluster {
         }
         for number in 0..connectors {
             let name = format!("connector-{number}");
-            cluster.apply(&Command::PutConnector {
+            cluster.apply(&Change::PutConnector {
                 name: ConnectorName::new(name).expect("it has a letter"),
                 config: Arc::clone(&cluster.config),
                 kind: ConnectorKind::Source,
                 expect: Expect::MustNotExist,
                 initial_state: TargetState::Running,
                 implementation: None,
+                user_state: None,
+                difference: None,
             })?;
         }
         Ok(cluster)
     }
 
-    fn apply(&mut self, command: &Command) -> Result<(), ApplyError> {
-        self.state.apply(command).map(drop)
+    fn apply(&mut self, change: &Change) -> Result<(), ApplyError> {
+        self.state.apply(change).map(drop)
     }
 
     fn join(&mut self, number: usize) -> Result<(), ApplyError> {
         let worker = worker_id(number);
-        self.apply(&Command::RegisterWorker(Registration {
+        self.apply(&Change::RegisterWorker(Registration {
             address: worker.as_str().to_owned(),
             worker,
             session: session_of(number),
@@ -169,7 +171,7 @@ impl Cluster {
 
     fn lose(&mut self, number: usize) -> Result<(), ApplyError> {
         let worker = worker_id(number);
-        self.apply(&Command::RemoveWorker {
+        self.apply(&Change::RemoveWorker {
             from: Reporter {
                 worker,
                 session: session_of(number),
@@ -190,7 +192,7 @@ impl Cluster {
                 worker: holder.worker.clone(),
                 session: holder.session.clone(),
             };
-            self.apply(&Command::PutTaskConfigs {
+            self.apply(&Change::PutTaskConfigs {
                 from,
                 connector: name,
                 epoch,
@@ -227,8 +229,8 @@ impl Cluster {
     }
 
     fn obey_plan(&mut self) -> Result<(), ApplyError> {
-        let commands = plan_with(&self.state, &self.live(), self.policy());
-        commands.iter().try_for_each(|command| self.apply(command))
+        let changes = plan_with(&self.state, &self.live(), self.policy());
+        changes.iter().try_for_each(|change| self.apply(change))
     }
 
     fn live(&self) -> LiveWorkers {

@@ -1,4 +1,4 @@
-//! A model of the three-node replicated log, without disks or messages. It tracks the leader, the committed commands,
+//! A model of the three-node replicated log, without disks or messages. It tracks the leader, the committed changes,
 //! and how far each node has applied them. openraft's guarantees are assumed here and tested elsewhere.
 
 mod store;
@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::{oneshot, watch};
 use towpath_raft::{Leader, Role, StoreError, StoreMetrics, Timing};
-use towpath_state::{ClusterState, Command, Outcome};
+use towpath_state::{Change, ClusterState, Outcome};
 use towpath_types::{NodeId, Revision};
 
 pub(crate) use self::store::NodeStore;
@@ -36,7 +36,7 @@ type Answer = oneshot::Sender<Result<Outcome, StoreError>>;
 #[derive(Debug)]
 struct Pending {
     node: usize,
-    command: Command,
+    change: Change,
     answer: Answer,
     has_waited: bool,
 }
@@ -59,10 +59,10 @@ pub(crate) struct Replica {
     deposed_at: Millis,
 }
 
-/// A committed command and its outcome.
+/// A committed change and its outcome.
 #[derive(Debug)]
 pub(crate) struct Written {
-    pub(crate) command: Command,
+    pub(crate) change: Change,
     pub(crate) outcome: Outcome,
 }
 
@@ -71,7 +71,7 @@ pub(crate) struct Group {
     agenda: Arc<Agenda>,
     rng: StdRng,
     seed: u64,
-    pub(crate) log: Vec<Command>,
+    pub(crate) log: Vec<Change>,
     pub(crate) nodes: Vec<Replica>,
     /// The node that can commit writes. Another node may briefly still consider itself the leader.
     pub(crate) leader: Option<usize>,
@@ -147,7 +147,7 @@ impl Group {
         }
     }
 
-    /// The state with all committed commands applied.
+    /// The state with all committed changes applied.
     pub(crate) fn newest(&self) -> &ClusterState {
         let newest = self.nodes.iter().max_by_key(|node| node.applied);
         &newest.expect("there are three").state
@@ -258,8 +258,8 @@ impl Group {
         self.replicate(node);
     }
 
-    fn propose(&mut self, node: usize, command: Command, answer: Answer) {
-        let proposer = proposer_of(&command);
+    fn propose(&mut self, node: usize, change: Change, answer: Answer) {
+        let proposer = proposer_of(&change);
         let count = self.proposed.entry((node, proposer.clone())).or_default();
         *count += 1;
 
@@ -274,7 +274,7 @@ impl Group {
         self.proposal_count += 1;
         let pending = Pending {
             node,
-            command,
+            change,
             answer,
             has_waited: false,
         };
@@ -316,7 +316,7 @@ impl Group {
         }
 
         let node = pending.node;
-        self.log.push(pending.command.clone());
+        self.log.push(pending.change.clone());
         let outcome = self.apply_next(node);
         let answer_is_lost = self.writes_may_fail && fate < 10;
         let answer = if answer_is_lost {
@@ -330,7 +330,7 @@ impl Group {
             self.replicate(follower);
         }
         Some(Written {
-            command: pending.command,
+            change: pending.change,
             outcome,
         })
     }
@@ -368,16 +368,19 @@ fn node_id(node: usize) -> NodeId {
     NodeId(u64::try_from(node).expect("there are three"))
 }
 
-/// Names a command's proposer, without session IDs because those are random.
-fn proposer_of(command: &Command) -> String {
-    match command {
-        Command::RegisterWorker(registration) => format!("{} registers", registration.worker),
-        Command::RemoveWorker { from, reason } => format!("{} goes, {reason:?}", from.worker),
-        Command::ReportUnitStates { from, .. }
-        | Command::PutTaskConfigs { from, .. }
-        | Command::CommitOffsets { from, .. }
-        | Command::RecordTopics { from, .. } => format!("{} reports", from.worker),
-        Command::AssignUnits { .. } | Command::UnassignUnits { .. } => "planner".to_owned(),
+/// Names a change's proposer, without session IDs because those are random.
+fn proposer_of(change: &Change) -> String {
+    match change {
+        Change::RegisterWorker(registration) => format!("{} registers", registration.worker),
+        Change::RemoveWorker { from, reason } => format!("{} goes, {reason:?}", from.worker),
+        Change::ReportUnitStates { from, .. }
+        | Change::PutTaskConfigs { from, .. }
+        | Change::CommitOffsets { from, .. }
+        | Change::RecordTopics { from, .. } => format!("{} reports", from.worker),
+        Change::AssignUnits { .. }
+        | Change::UnassignUnits { .. }
+        | Change::SetPin { .. }
+        | Change::SetIdentity(_) => "planner".to_owned(),
         _ => "user".to_owned(),
     }
 }

@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 use towpath_raft::{ClusterStore as _, Reads as _, StoreError};
-use towpath_state::{ApplyError, Command, Expect, Outcome, Pin, RestartFilter, RestartScope};
+use towpath_state::{ApplyError, Change, Expect, Outcome, Pin, RestartFilter, RestartScope};
 use towpath_testkit::linearizable::{Action, Answer, History, Operation};
 use towpath_types::{
     ConnectorConfig, ConnectorKind, ConnectorName, TargetState, TaskNumber, UnitId, WorkerId,
@@ -42,7 +42,7 @@ pub(crate) struct Users {
 /// A user's request to a node.
 #[derive(Debug)]
 pub(crate) enum Request {
-    Write(Command),
+    Write(Change),
     Read(ConnectorName),
 }
 
@@ -75,10 +75,7 @@ impl Users {
                 };
                 (self.put(rng, name.clone(), connector, &action), Some(action))
             }
-            30..38 => (
-                Request::Write(Command::DeleteConnector { name: name.clone() }),
-                Some(Action::Delete),
-            ),
+            30..38 => (Request::Write(Change::delete(name.clone())), Some(Action::Delete)),
             38..55 => (Request::Read(name.clone()), Some(Action::Read)),
             55..75 => (Request::Write(change(rng, name.clone())), None),
             75..78 => (Request::Write(pin(rng, &name, workers)), None),
@@ -86,7 +83,7 @@ impl Users {
             _ => {
                 let worker = WorkerId::new(&workers[rng.random_range(0..workers.len())]);
                 let draining = rng.random_bool(0.5);
-                let command = Command::SetDraining {
+                let command = Change::SetDraining {
                     worker,
                     draining,
                     process: None,
@@ -128,7 +125,7 @@ impl Users {
             config.insert("autoscale.window.ms", "1000");
         }
 
-        Request::Write(Command::PutConnector {
+        Request::Write(Change::PutConnector {
             name,
             config: Arc::new(config),
             kind: if class == "Sink" {
@@ -142,6 +139,8 @@ impl Users {
             },
             initial_state: TargetState::Running,
             implementation: None,
+            user_state: None,
+            difference: None,
         })
     }
 
@@ -209,29 +208,29 @@ impl Users {
     }
 }
 
-fn change(rng: &mut StdRng, name: ConnectorName) -> Command {
+fn change(rng: &mut StdRng, name: ConnectorName) -> Change {
     let targets = [
         TargetState::Running,
         TargetState::Running,
         TargetState::Paused,
         TargetState::Stopped,
     ];
-    Command::SetTargetState {
-        name,
-        target: targets[rng.random_range(0..targets.len())],
-    }
+    Change::set_target(name, targets[rng.random_range(0..targets.len())])
 }
 
-fn pin(rng: &mut StdRng, name: &ConnectorName, workers: &[String]) -> Command {
+fn pin(rng: &mut StdRng, name: &ConnectorName, workers: &[String]) -> Change {
     let pin = rng.random_bool(0.8).then(|| Pin {
         worker: WorkerId::new(&workers[rng.random_range(0..workers.len())]),
         reason: "a user pinned it".into(),
     });
-    Command::pin(UnitId::task(name, rng.random_range(0..3)), pin)
+    Change::SetPin {
+        unit: UnitId::task(name, rng.random_range(0..3)),
+        pin,
+    }
 }
 
-fn restart(rng: &mut StdRng, name: ConnectorName) -> Command {
-    Command::RestartUnits {
+fn restart(rng: &mut StdRng, name: ConnectorName) -> Change {
+    Change::RestartUnits {
         name,
         scope: match rng.random_range(0..3) {
             0 => RestartScope::Connector,

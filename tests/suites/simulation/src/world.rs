@@ -325,24 +325,24 @@ impl World {
 
     fn decide(&mut self, id: u64) {
         let written = lock(&self.group).decide(id);
-        let Some(Written { command, outcome }) = written else {
+        let Some(Written { change, outcome }) = written else {
             return;
         };
         self.note(|_| match &outcome {
-            Ok(_) => format!("written: {}", brief(&command)),
+            Ok(_) => format!("written: {}", brief(&change)),
             // Omit the session ID, which is random and would change the fingerprint.
             Err(ApplyError::SessionOver { worker, .. }) => {
-                format!("refused: {}: a session of {worker} is over", brief(&command))
+                format!("refused: {}: a session of {worker} is over", brief(&change))
             }
-            Err(refusal) => format!("refused: {}: {refusal}", brief(&command)),
+            Err(refusal) => format!("refused: {}: {refusal}", brief(&change)),
         });
         let of_state = {
             let group = lock(&self.group);
-            let drains = self.drains.written(&command, &outcome, group.newest());
+            let drains = self.drains.written(&change, &outcome, group.newest());
             moves_are_few(group.newest()).and(drains)
         };
-        let stale = self.stale_runs.written(&command, &outcome);
-        let replayed = self.replay.written(&command, &outcome);
+        let stale = self.stale_runs.written(&change, &outcome);
+        let replayed = self.replay.written(&change, &outcome);
         self.must_hold(of_state.and(stale).and(replayed));
     }
 }

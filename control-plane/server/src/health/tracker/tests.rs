@@ -1,6 +1,6 @@
 //! Tests of when an outage is reported, and of the states that are shown for it.
 
-use towpath_state::{Command, Reporter, UnitReport, WithoutKafka};
+use towpath_state::{Change, Reporter, UnitReport, WithoutKafka};
 use towpath_types::{SessionId, WorkerId};
 
 use super::*;
@@ -71,7 +71,7 @@ fn failing_instance_without_tasks_is_shown_as_running_with_a_failed_task() {
             trace: None,
             version: None,
         }];
-        state.apply(&Command::ReportUnitStates { from, reports }).unwrap();
+        state.apply(&Change::ReportUnitStates { from, reports }).unwrap();
         let status = StatusView::from_state(&state, "c", &WithoutKafka::new()).unwrap();
         assert_eq!(Overlay::default().apply(status.clone(), &state), status);
 

@@ -2,7 +2,7 @@
 
 use tokio::sync::mpsc;
 use tokio::time::advance;
-use towpath_state::{Command, Registration, Replaces};
+use towpath_state::{Change, Registration, Replaces};
 use towpath_types::{Protocol, SessionId};
 
 use super::*;
@@ -56,7 +56,7 @@ fn state(workers: &[(&str, &str)]) -> ClusterState {
             plugins: Vec::new(),
             held: Vec::new(),
         };
-        state.apply(&Command::RegisterWorker(registration)).unwrap();
+        state.apply(&Change::RegisterWorker(registration)).unwrap();
     }
     state
 }

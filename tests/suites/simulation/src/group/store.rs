@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use tokio::sync::{oneshot, watch};
 use towpath_raft::{ClusterStore, Leader, StoreError, StoreMetrics};
-use towpath_state::{ClusterState, Command, Outcome};
+use towpath_state::{Change, ClusterState, Outcome};
 use towpath_types::Revision;
 
 use super::{SharedGroup, lock, node_id};
@@ -51,10 +51,10 @@ impl NodeStore {
 
 #[async_trait]
 impl ClusterStore for NodeStore {
-    async fn propose(&self, command: Command) -> Result<Outcome, StoreError> {
+    async fn propose(&self, change: Change) -> Result<Outcome, StoreError> {
         self.check()?;
         let (answer, answered) = oneshot::channel();
-        lock(&self.group).propose(self.node, command, answer);
+        lock(&self.group).propose(self.node, change, answer);
         answered.await.unwrap_or_else(|_| Err(self.stopped()))
     }
 

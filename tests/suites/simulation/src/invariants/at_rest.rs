@@ -1,7 +1,7 @@
 //! Under a steady load, a cluster that balances by load and autoscales comes to rest. By then the leader has made every
 //! move that the true loads call for, and each autoscaled sink has the tasks that it needs and no more.
 
-use towpath_state::{ClusterState, Command, Loads, Policy, Tolerance, Unit, Usage, plan_with};
+use towpath_state::{Change, ClusterState, Loads, Policy, Tolerance, Unit, Usage, plan_with};
 use towpath_types::UnitState;
 
 use super::Check;
@@ -28,9 +28,9 @@ pub(crate) fn at_rest(state: &ClusterState, zone_label: Option<&str>) -> Check {
         loads: Some(&loads),
         tolerance: Some(Tolerance::Wide),
     };
-    let commands: Vec<Command> = plan_with(state, &state.workers().keys().cloned().collect(), policy);
-    if !commands.is_empty() {
-        return Err(format!("the load is not balanced: {commands:?}"));
+    let changes: Vec<Change> = plan_with(state, &state.workers().keys().cloned().collect(), policy);
+    if !changes.is_empty() {
+        return Err(format!("the load is not balanced: {changes:?}"));
     }
 
     for name in state.list() {

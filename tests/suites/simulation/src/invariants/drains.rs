@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use towpath_state::{Applied, Assignment, ClusterState, Command, Outcome, RemovalReason, Worker};
+use towpath_state::{Applied, Assignment, Change, ClusterState, Outcome, RemovalReason, Worker};
 use towpath_types::{ProcessId, Revision, WorkerId};
 
 use super::Check;
@@ -11,18 +11,18 @@ use super::Check;
 #[derive(Debug, Default)]
 pub(crate) struct Drains {
     draining: BTreeMap<WorkerId, Option<ProcessId>>,
-    /// The revision of the last committed command.
+    /// The revision of the last committed change.
     revision: Revision,
 }
 
 impl Drains {
-    /// Checks a committed command. `state` already has this command applied.
-    pub(crate) fn written(&mut self, command: &Command, outcome: &Outcome, state: &ClusterState) -> Check {
+    /// Checks a committed change. `state` already has this change applied.
+    pub(crate) fn written(&mut self, change: &Change, outcome: &Outcome, state: &ClusterState) -> Check {
         let Ok(applied) = outcome else { return Ok(()) };
-        self.note(command, state);
+        self.note(change, state);
         let before = std::mem::replace(&mut self.revision, applied.revision);
         // An assignment that did not raise the revision was stale and changed nothing.
-        if let Command::AssignUnits { assignments, .. } = command
+        if let Change::AssignUnits { assignments } = change
             && applied.revision > before
         {
             self.gives_nothing(assignments, applied, state)?;
@@ -35,9 +35,9 @@ impl Drains {
         Ok(())
     }
 
-    fn note(&mut self, command: &Command, state: &ClusterState) {
-        match command {
-            Command::SetDraining {
+    fn note(&mut self, change: &Change, state: &ClusterState) {
+        match change {
+            Change::SetDraining {
                 worker,
                 draining,
                 process,
@@ -51,14 +51,14 @@ impl Drains {
                     }
                 }
             }
-            Command::RegisterWorker(registration) => {
+            Change::RegisterWorker(registration) => {
                 let worker = &registration.worker;
                 let is_another = |process: &Option<ProcessId>| *process != registration.process;
                 if self.draining.get(worker).is_some_and(is_another) {
                     self.draining.remove(worker);
                 }
             }
-            Command::RemoveWorker {
+            Change::RemoveWorker {
                 from,
                 reason: RemovalReason::Left,
             } => {

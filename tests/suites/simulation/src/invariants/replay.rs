@@ -1,10 +1,10 @@
 //! Invariant 6: the state is a function of the log, also when a snapshot was written and read in the middle.
 
-use towpath_state::{ClusterState, Command, Outcome};
+use towpath_state::{Change, ClusterState, Outcome};
 
 use super::Check;
 
-/// The number of commands between two snapshots.
+/// The number of changes between two snapshots.
 const SNAPSHOT_EVERY: u32 = 40;
 
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    pub(crate) fn written(&mut self, command: &Command, outcome: &Outcome) -> Check {
+    pub(crate) fn written(&mut self, change: &Change, outcome: &Outcome) -> Check {
         self.since_snapshot += 1;
         if self.since_snapshot >= SNAPSHOT_EVERY {
             self.since_snapshot = 0;
@@ -22,12 +22,12 @@ impl Replay {
             self.state = ClusterState::decode(&bytes)
                 .map_err(|error| format!("a snapshot cannot be read: {error}"))?;
         }
-        let again = self.state.apply(command);
+        let again = self.state.apply(change);
         if again == *outcome {
             return Ok(());
         }
         Err(format!(
-            "{command:?} led to {outcome:?}, and to {again:?} when it was replayed"
+            "{change:?} led to {outcome:?}, and to {again:?} when it was replayed"
         ))
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use towpath_state::{Command, Outcome};
+use towpath_state::{Change, Outcome};
 use towpath_types::{Epoch, UnitId, UnitState};
 
 use super::{Check, counted};
@@ -35,13 +35,13 @@ impl StaleRuns {
         ))
     }
 
-    pub(crate) fn written(&self, command: &Command, outcome: &Outcome) -> Check {
-        match command {
-            Command::CommitOffsets { commits, .. } => {
+    pub(crate) fn written(&self, change: &Change, outcome: &Outcome) -> Check {
+        match change {
+            Change::CommitOffsets { commits, .. } => {
                 let accepted = commits.iter().filter(|commit| counted(outcome, &commit.unit));
                 self.none_is_old(accepted.map(|commit| (&commit.unit, commit.epoch)), "commit")
             }
-            Command::ReportUnitStates { reports, .. } => {
+            Change::ReportUnitStates { reports, .. } => {
                 let accepted = reports
                     .iter()
                     .filter(|report| report.state != UnitState::Unassigned && counted(outcome, &report.unit));

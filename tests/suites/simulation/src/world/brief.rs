@@ -1,11 +1,11 @@
-//! Summarizes a committed command as one line of the trail.
+//! Summarizes a committed change as one line of the trail.
 
-use towpath_state::Command;
+use towpath_state::Change;
 
-/// Summarizes a command. Omits session IDs, which differ from run to run.
-pub(super) fn brief(command: &Command) -> String {
-    match command {
-        Command::RegisterWorker(registration) => {
+/// Summarizes a change. Omits session IDs, which differ from run to run.
+pub(super) fn brief(change: &Change) -> String {
+    match change {
+        Change::RegisterWorker(registration) => {
             let held: Vec<String> = registration
                 .held
                 .iter()
@@ -17,15 +17,15 @@ pub(super) fn brief(command: &Command) -> String {
                 registration.resumes.is_some()
             )
         }
-        Command::RemoveWorker { from, reason } => format!("{} is removed: {reason:?}", from.worker),
-        Command::ReportUnitStates { from, reports } => {
+        Change::RemoveWorker { from, reason } => format!("{} is removed: {reason:?}", from.worker),
+        Change::ReportUnitStates { from, reports } => {
             let reports: Vec<String> = reports
                 .iter()
                 .map(|report| format!("{}@{} {}", report.unit, report.epoch, report.state))
                 .collect();
             format!("{} reports {reports:?}", from.worker)
         }
-        Command::PutTaskConfigs {
+        Change::PutTaskConfigs {
             from,
             connector,
             epoch,
@@ -37,14 +37,14 @@ pub(super) fn brief(command: &Command) -> String {
                 configs.len()
             )
         }
-        Command::CommitOffsets { from, commits } => {
+        Change::CommitOffsets { from, commits } => {
             let commits: Vec<String> = commits
                 .iter()
                 .map(|commit| format!("{}@{}", commit.unit, commit.epoch))
                 .collect();
             format!("{} commits {commits:?}", from.worker)
         }
-        Command::RecordTopics { from, .. } => format!("{} names topics", from.worker),
+        Change::RecordTopics { from, .. } => format!("{} names topics", from.worker),
         other => format!("{other:?}"),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use towpath_raft::StoreError;
-use towpath_state::{Command, Outcome};
+use towpath_state::{Change, Outcome};
 use towpath_types::{Epoch, UnitId, WorkerId};
 use towpath_wire::v1;
 
@@ -83,14 +83,14 @@ impl World {
             return;
         }
         let asked = (number, worker.incarnation);
-        let command = Command::SetDraining {
+        let change = Change::SetDraining {
             worker: WorkerId::new(&worker.id),
             draining: true,
             process: Some(process_id(worker).into()),
         };
         let request = self.users.next_number();
         self.departures.insert(request, asked);
-        self.ask(request, Request::Write(command));
+        self.ask(request, Request::Write(change));
     }
 
     pub(super) fn departure_answered(&mut self, request: u64, answer: &Result<Outcome, StoreError>) {
