@@ -164,7 +164,7 @@ fn repeated_request_stores_a_new_password_only_if_it_works() {
 }
 
 #[test]
-fn finding_names_the_request_field_instead_of_a_generated_key() {
+fn finding_names_the_flag_instead_of_a_generated_key() {
     let cluster = Memory::new().on(SOURCE, |answer| {
         answer.error("database.user", "any words about `database.password`");
         answer.error("snapshot.mode", "other words");
@@ -172,7 +172,7 @@ fn finding_names_the_request_field_instead_of_a_generated_key() {
     let plan = cluster.check(json!({}));
     let messages = Vec::from_iter(plan.findings.iter().map(|finding| finding.message.as_str()));
     for expected in [
-        "any words about the password in `source_url`",
+        "any words about the password in `--from`",
         "`snapshot.mode`: other words",
     ] {
         assert!(messages.contains(&expected), "{messages:?}");
