@@ -47,13 +47,11 @@ pub(crate) use history::ConfigRevision;
 pub(crate) use lifecycle::{Change, RestartTasks};
 pub(crate) use loggers::LevelChange;
 pub(crate) use members::{Identity, Member};
-pub(crate) use model::{
-    ConfigInfos, ConnectorInfo, ConnectorStatus, ErrorCodes, Offset, Offsets, TaskConfig, TaskStatus,
-    UnitStatus,
-};
+pub(crate) use model::{ConfigInfos, ConnectorInfo, ErrorCodes, Offset, Offsets, TaskConfig};
+pub use model::{ConnectorStatus, TaskStatus, UnitStatus};
 pub(crate) use monitoring::LogQuery;
 pub(crate) use retry_policy::AWAIT_WORKER;
-pub(crate) use stored::{StoredConnector, StoredConnectors};
+pub use stored::{StoredConnector, StoredConnectors};
 pub(crate) use warnings::{ConfigWarning, WarningKind};
 pub(crate) use workers::{Worker, WorkerUnit};
 

@@ -8,6 +8,7 @@ mod completion;
 mod config;
 mod contexts;
 mod documents;
+pub mod embedded;
 mod failure;
 mod files;
 mod kafka_connect_text;
@@ -27,15 +28,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-pub use command_log::{CommandLog, Level};
-pub use commands::copy::monitor::Monitor;
-pub use commands::copy::snapshot::FullDisk;
-pub use commands::replicate::local::status::StoredCopy;
-pub use commands::replicate::local::{Ending, LocalCopy, LocalCopyArgs, LocalServer};
 use commands::{Cli, Command};
 use failure::{CommandError, Exit};
 use printer::Printer;
-pub use towpath_rest::shell_word;
 use traces::CommandTrace;
 
 /// Runs the `kcctl` program and returns its exit code. Call it once, from `main`.

@@ -30,7 +30,7 @@ pub(crate) struct Completed {
 
 #[derive(Debug, thiserror::Error)]
 #[error("a URL refers to the environment variable `{0}`, which is not set or not UTF-8; export it")]
-pub(crate) struct VariableError(String);
+pub struct VariableError(String);
 
 #[derive(Debug, thiserror::Error)]
 #[error("the password file {} is ignored: {reason}", path.display())]
@@ -41,7 +41,7 @@ struct PasswordFileError {
 
 /// Replaces each `${env:NAME}` with its percent-encoded value. A reference that starts the URL, such as
 /// `${env:DATABASE_URL}`, is not encoded.
-pub(crate) fn resolve_variables(url: &str) -> Result<String, VariableError> {
+pub fn resolve_variables(url: &str) -> Result<String, VariableError> {
     resolve_from(url, &crate::config::variable)
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn complete(printer: &Printer, url: &str) -> Option<Completed> {
 }
 
 /// Returns the password for a stored source, taken from `given`, which may be empty, or from the environment.
-pub(crate) fn for_removal(printer: &Printer, given: &str, stored_url: &str, user: &str) -> Option<String> {
+pub fn for_removal(printer: &Printer, given: &str, stored_url: &str, user: &str) -> Option<String> {
     let stored = format!("{stored_url}?user={}", percent_encode(user.as_bytes(), ENCODED));
     let url = if given.is_empty() { &stored } else { given };
     if Login::parse(url).map(|login| login.key) != Login::parse(&stored).map(|login| login.key) {

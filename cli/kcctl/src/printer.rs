@@ -21,7 +21,7 @@ const CLEAR_LINE: &str = "\r\u{1b}[K";
 
 /// The output handle that all parts of a command share.
 #[derive(Debug)]
-pub(crate) struct Printer {
+pub struct Printer {
     quiet: bool,
     out: Style,
     err: Style,
@@ -73,7 +73,7 @@ impl Printer {
     }
 
     /// Creates the printer of `towpath replicate`.
-    pub(crate) fn embedded(log: Option<CommandLog>) -> Self {
+    pub fn embedded(log: Option<CommandLog>) -> Self {
         let mut printer = Self::new(false, log.is_some() || crate::config::no_color());
         printer.is_embedded = true;
         printer.shows_waiting &= log.is_none();
@@ -82,12 +82,12 @@ impl Printer {
     }
 
     /// The style of standard output.
-    pub(crate) fn style(&self) -> Style {
+    pub fn style(&self) -> Style {
         self.out
     }
 
     /// Prints a line of requested data to standard output.
-    pub(crate) fn line(&self, text: &str) {
+    pub fn line(&self, text: &str) {
         if self.log.is_some() {
             self.to_stderr(Level::Info, text);
         } else {
@@ -96,7 +96,7 @@ impl Printer {
     }
 
     /// Prints input for another program, such as an SQL script, to standard output. It never goes to a log.
-    pub(crate) fn document(&self, text: &str) {
+    pub fn document(&self, text: &str) {
         let line = self.prepare_line(text);
         let mut live = self.live();
         live.clear();
@@ -110,7 +110,7 @@ impl Printer {
         }
     }
 
-    pub(crate) fn lines(&self, lines: &[String]) {
+    pub fn lines(&self, lines: &[String]) {
         lines.iter().for_each(|line| self.line(line));
     }
 
@@ -121,27 +121,27 @@ impl Printer {
     }
 
     /// Prints a confirmation message, unless `--quiet` is set.
-    pub(crate) fn note(&self, text: &str) {
+    pub fn note(&self, text: &str) {
         if !self.quiet {
             self.line(text);
         }
     }
 
     /// Prints a message that is not a problem to standard error, unless `--quiet` is set.
-    pub(crate) fn status(&self, text: &str) {
+    pub fn status(&self, text: &str) {
         if !self.quiet {
             self.to_stderr(Level::Info, text);
         }
     }
 
-    pub(crate) fn warning(&self, text: &str) {
+    pub fn warning(&self, text: &str) {
         if !self.quiet {
             self.to_stderr(Level::Warn, &format!("warning: {text}"));
         }
     }
 
     /// Prints an error with its details and an optional hint.
-    pub(crate) fn error(&self, message: &str, details: &[String], hint: Option<&str>) {
+    pub fn error(&self, message: &str, details: &[String], hint: Option<&str>) {
         self.to_stderr(Level::Error, &self.err.red(&format!("error: {message}")));
         details
             .iter()
@@ -186,7 +186,7 @@ impl Printer {
     }
 
     /// Shows a changing state in the spinner. Without a spinner, it is printed only if `is_due`.
-    pub(crate) fn state(&self, text: String, is_due: bool) {
+    pub fn state(&self, text: String, is_due: bool) {
         if self.shows_waiting {
             self.live().activity = text;
         } else if is_due {
@@ -195,7 +195,7 @@ impl Printer {
     }
 
     /// Animates the spinner. Never returns; run it concurrently with the command.
-    pub(crate) async fn animate(&self) -> Infallible {
+    pub async fn animate(&self) -> Infallible {
         let mut frames = tokio::time::interval(FRAME);
         loop {
             frames.tick().await;
@@ -209,14 +209,14 @@ impl Printer {
     ///
     /// # Errors
     /// When an earlier write to standard output failed.
-    pub(crate) fn finish(&self) -> io::Result<()> {
+    pub fn finish(&self) -> io::Result<()> {
         let mut live = self.live();
         live.clear();
         live.broken.take().map_or(Ok(()), Err)
     }
 
     /// Prints `hint` if an embedded printer has named a kcctl command since the last call.
-    pub(crate) fn explain_kcctl(&self, hint: &str) {
+    pub fn explain_kcctl(&self, hint: &str) {
         if self.live().has_named_kcctl {
             self.to_stderr(Level::Info, &format!("hint: {hint}"));
             self.live().has_named_kcctl = false;

@@ -10,7 +10,7 @@ const RESET: &str = "\u{1b}[0m";
 
 /// Applies colours for one output stream, if they are enabled for it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Style {
+pub struct Style {
     enabled: bool,
 }
 
@@ -23,7 +23,7 @@ impl Style {
         self.paint(RED, text)
     }
 
-    pub(crate) fn heading(self, text: &str) -> String {
+    pub fn heading(self, text: &str) -> String {
         self.paint(BOLD, text)
     }
 
@@ -61,7 +61,7 @@ impl Style {
     }
 
     /// Colours a text that begins with a health verdict.
-    pub(crate) fn verdict(self, text: &str) -> String {
+    pub fn verdict(self, text: &str) -> String {
         match text.split(' ').next() {
             Some("healthy") => self.paint(GREEN, text),
             Some("degraded") => self.paint(YELLOW, text),

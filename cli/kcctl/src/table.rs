@@ -9,14 +9,14 @@ const MIN_WRAPPED: usize = 20;
 const GAP: &str = "   ";
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Column {
+pub struct Column {
     header: &'static str,
     paint: fn(Style, &str) -> String,
     is_wrapped: bool,
 }
 
 impl Column {
-    pub(crate) const fn new(header: &'static str) -> Self {
+    pub const fn new(header: &'static str) -> Self {
         Self::painted(header, |_, cell| cell.to_owned())
     }
 
@@ -41,7 +41,7 @@ impl Column {
 }
 
 /// Renders a table. If it would be too wide, one column is wrapped between words.
-pub(crate) fn render(columns: &[Column], rows: &[Vec<String>], style: Style) -> String {
+pub fn render(columns: &[Column], rows: &[Vec<String>], style: Style) -> String {
     let wrapped = columns.iter().position(|column| column.is_wrapped);
     let wrapped = wrapped.unwrap_or(columns.len().saturating_sub(1));
     let before = widths(columns, rows).into_iter().take(wrapped);
@@ -121,12 +121,12 @@ fn width(text: &str) -> usize {
 
 /// A list of `key:  value` lines with aligned values. A key without a value is printed as a heading.
 #[derive(Debug, Default)]
-pub(crate) struct Pairs {
+pub struct Pairs {
     entries: Vec<(String, Option<String>)>,
 }
 
 impl Pairs {
-    pub(crate) fn add(&mut self, key: impl Into<String>, value: impl Into<String>) -> &mut Self {
+    pub fn add(&mut self, key: impl Into<String>, value: impl Into<String>) -> &mut Self {
         self.entries.push((key.into(), Some(value.into())));
         self
     }
@@ -136,7 +136,7 @@ impl Pairs {
         self
     }
 
-    pub(crate) fn lines(&self, key_style: impl Fn(&str) -> String) -> Vec<String> {
+    pub fn lines(&self, key_style: impl Fn(&str) -> String) -> Vec<String> {
         let widest = self
             .entries
             .iter()

@@ -8,7 +8,7 @@ pub(crate) fn sanitize(text: &str) -> String {
 }
 
 /// Escapes control characters and joins all lines into one.
-pub(crate) fn sanitize_line(text: &str) -> String {
+pub fn sanitize_line(text: &str) -> String {
     sanitize(&text.replace(['\n', '\t'], " "))
 }
 

@@ -2,7 +2,7 @@
 
 use std::io::{IsTerminal, Write};
 
-use towpath_kcctl::{CommandLog, Level};
+use towpath_kcctl::embedded::{CommandLog, Level};
 
 /// Writes lines and, on a terminal, a progress line that updates in place.
 #[derive(Debug)]

@@ -1,9 +1,19 @@
-//! `towpath replicate`: one durable ordered copy. This module runs both planes on a local log, and kcctl's library
-//! drives them through the API.
+//! `towpath replicate`: one durable ordered copy. This module runs both planes on a local log, and `copy` drives them
+//! through the API, with kcctl's client. `observer` takes snapshots of the copy's state, which `follow` prints and
+//! `monitor` keeps for `/health` and `--status`.
 
+mod copy;
 mod directory;
+mod error;
+mod failures;
+mod follow;
 mod lost;
+mod monitor;
 mod monitoring;
+mod observer;
+mod reasons;
+mod repeat;
+mod snapshot;
 mod status;
 mod token;
 
@@ -16,12 +26,14 @@ use clap::Args;
 use tokio_util::sync::CancellationToken;
 use towpath_config::worker_config::WorkerKind;
 use towpath_kafka_api::KafkaClients;
-use towpath_kcctl::{Level, LocalCopy, LocalCopyArgs, LocalServer, shell_word};
+use towpath_kcctl::embedded::Level;
+use towpath_rest::shell_word;
 use towpath_server::{Group, RunError, Storage};
 use towpath_transport::Protection;
 use towpath_types::{Chain, NodeId};
 use towpath_worker::{SettingsError, WorkerSettings};
 
+use self::copy::{LocalCopy, LocalCopyArgs, LocalServer};
 use self::monitoring::Monitoring;
 pub(crate) use self::status::show_status;
 use self::token::TokenFile;
@@ -30,6 +42,8 @@ use crate::no_kafka::{self, LogArgs, NoKafkaError};
 use crate::planes::{Planes, PlanesError, PlanesOptions};
 use crate::printer::Printer;
 
+/// The default of kcctl's `--timeout`.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long the tasks may take to stop after the control plane has failed. They can no longer store their offsets.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -36,34 +36,34 @@ pub(crate) struct TaskRef {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ConnectorStatus {
-    pub(crate) name: String,
-    pub(crate) connector: UnitStatus,
+pub struct ConnectorStatus {
+    pub name: String,
+    pub connector: UnitStatus,
     #[serde(default)]
-    pub(crate) tasks: Vec<TaskStatus>,
+    pub tasks: Vec<TaskStatus>,
     #[serde(rename = "type", default)]
-    pub(crate) kind: String,
+    pub kind: String,
     /// Whether the connector runs natively or in Java. Set only if its class is installed both natively and as a jar.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) implementation: Option<String>,
+    pub implementation: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct UnitStatus {
-    pub(crate) state: String,
+pub struct UnitStatus {
+    pub state: String,
     #[serde(default)]
-    pub(crate) worker_id: String,
+    pub worker_id: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) version: Option<String>,
+    pub version: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) trace: Option<String>,
+    pub trace: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct TaskStatus {
-    pub(crate) id: u32,
+pub struct TaskStatus {
+    pub id: u32,
     #[serde(flatten)]
-    pub(crate) status: UnitStatus,
+    pub status: UnitStatus,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

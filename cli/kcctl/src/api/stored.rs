@@ -14,16 +14,16 @@ use super::rest::Rest;
 use super::{ApiError, if_found};
 
 #[derive(Debug)]
-pub(crate) struct StoredConnector {
-    pub(crate) config: ConnectorConfig,
+pub struct StoredConnector {
+    pub config: ConnectorConfig,
     /// The target state. Kafka Connect reveals it only through the status, so there it is unknown for a failed or
     /// unassigned connector.
-    pub(crate) state: Option<TargetState>,
+    pub state: Option<TargetState>,
     /// The state that the user wants. It differs from `state` while a schedule or a run controls the connector.
-    pub(crate) user_state: Option<TargetState>,
+    pub user_state: Option<TargetState>,
 }
 
-pub(crate) type StoredConnectors = BTreeMap<String, StoredConnector>;
+pub type StoredConnectors = BTreeMap<String, StoredConnector>;
 
 #[derive(Deserialize)]
 struct Expanded {

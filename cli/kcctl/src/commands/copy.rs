@@ -1,18 +1,12 @@
 //! Shows the status of an ordered copy. kcctl infers no table's state: the sink reports it.
 
-mod follow;
-pub(crate) mod monitor;
-pub(crate) mod observer;
-pub(crate) mod reasons;
-pub(crate) mod snapshot;
 mod wait;
 
 use towpath_types::ConnectorConfig;
 use towpath_types::copy::SOURCE;
 use towpath_wire::v1::{CopyStatus, CopyTable, StartVerificationRequest};
 
-pub(super) use self::follow::follow;
-pub(super) use self::wait::Goal;
+pub(crate) use self::wait::Goal;
 use super::health::with_fix;
 use crate::api::{ApiError, ConnectorInfo, StoredConnectors};
 use crate::printer::Printer;
@@ -21,11 +15,11 @@ use crate::style::Style;
 use crate::table::Pairs;
 use crate::untrusted_text::sanitize_line;
 
-pub(super) const LIVE: &str = "LIVE";
-pub(super) const UNKNOWN: &str = "UNKNOWN";
-const LOADING: &str = "LOADING";
+pub const LIVE: &str = "LIVE";
+pub const UNKNOWN: &str = "UNKNOWN";
+pub const LOADING: &str = "LOADING";
 pub(super) const PARKED: &str = "PARKED";
-pub(super) const RECEIVING: &str = "RECEIVING";
+pub const RECEIVING: &str = "RECEIVING";
 
 /// The status of an ordered sink, or of each sink of an ordered source.
 pub(super) async fn statuses(
@@ -85,7 +79,7 @@ pub(super) fn lines(status: &CopyStatus, style: Style) -> Vec<String> {
 }
 
 /// An indented line for each table.
-pub(super) fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
+pub fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
     let mut pairs = Pairs::default();
     for table in tables {
         let state = style.states(&sanitize_line(&table.state));
@@ -106,7 +100,7 @@ pub(super) fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
     pairs.lines(str::to_owned)
 }
 
-pub(super) fn seconds(millis: u64) -> String {
+pub fn seconds(millis: u64) -> String {
     format!("{}.{} s", millis / 1000, millis % 1000 / 100)
 }
 
@@ -144,7 +138,7 @@ fn summary(status: &CopyStatus) -> String {
 }
 
 /// The summary, and the largest load in progress.
-fn progress(status: &CopyStatus) -> String {
+pub fn progress(status: &CopyStatus) -> String {
     let load = |table: &CopyTable| Some(format!("; {}: {}", sanitize_line(&table.name), rows(table)?));
     let loading = status.tables.iter().filter(|table| table.load == RECEIVING);
     let largest = loading.max_by_key(|table| table.loaded_rows).and_then(load);
@@ -152,7 +146,7 @@ fn progress(status: &CopyStatus) -> String {
 }
 
 /// The line for a table that has become live. `place` names the target if there are several.
-fn table_copied_line(table: &CopyTable, place: &str) -> String {
+pub fn table_copied_line(table: &CopyTable, place: &str) -> String {
     let name = sanitize_line(&table.name);
     // A live table has a reason only if the sink omits it.
     if let Some(reason) = problem(table) {
@@ -165,7 +159,7 @@ fn table_copied_line(table: &CopyTable, place: &str) -> String {
     }
 }
 
-fn warn_of_changes(printer: &Printer, table: &CopyTable, place: &str) {
+pub fn warn_of_changes(printer: &Printer, table: &CopyTable, place: &str) {
     if let Some(changes) = changes(table) {
         let name = sanitize_line(&table.name);
         printer.warning(&format!("table {name}{place} has {changes}"));

@@ -117,9 +117,16 @@ fn cause(trace: &str) -> &str {
 }
 
 /// Removes the exception class from a line of a trace.
-pub(super) fn without_class(line: &str) -> &str {
+pub fn without_class(line: &str) -> &str {
     match line.split_once(": ") {
         Some((class, message)) if class.contains('.') && !class.contains(' ') => message,
         _ => line,
     }
+}
+
+/// Returns the messages of a status trace, which has the format of a Java stack trace.
+pub fn causes(trace: &str) -> String {
+    let causes = trace.split("\nCaused by: ");
+    let messages: Vec<_> = causes.map(|cause| without_class(cause).trim()).collect();
+    messages.join(": ")
 }

@@ -1,9 +1,9 @@
 //! The commands for an existing pipeline. The server plans, checks and judges it; kcctl only prints the answers.
 
-pub(super) mod delete;
+pub(crate) mod delete;
 pub(super) mod lifecycle;
 pub(super) mod patch;
-pub(super) mod plan;
+pub(crate) mod plan;
 pub(super) mod show;
 
 use towpath_wire::v1::Pipeline;

@@ -3,7 +3,7 @@
 use towpath_rest::load::SnapshotProgress;
 
 /// Formats a size with one decimal, such as `1.5 GB`.
-pub(super) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     let units = [("TB", 12), ("GB", 9), ("MB", 6), ("kB", 3)].map(|(unit, power)| (unit, 10_u64.pow(power)));
     match units.into_iter().find(|(_, size)| bytes >= *size) {
         Some((unit, size)) => format!("{}.{} {unit}", bytes / size, bytes % size * 10 / size),

@@ -1,7 +1,6 @@
 //! `replicate`: asks the server to check or create a pipeline, which keeps a copy of a database's tables.
 
-mod files;
-pub(crate) mod local;
+pub(crate) mod files;
 mod strimzi;
 mod wait;
 
@@ -30,10 +29,10 @@ const CHECKS: &str = "the checks of the source and the target";
 /// The options that `towpath replicate` also has. clap does not parse the URLs and settings, because it would repeat
 /// an invalid one in its message.
 #[derive(Debug, Args)]
-struct PipelineArgs {
+pub struct PipelineArgs {
     /// Name of the pipeline, and prefix of its topics: letters, digits, `-` and `_`
     #[arg(value_name = "NAME")]
-    name: String,
+    pub name: String,
     /// The source: postgresql://, mysql:// or mariadb://USER[:PASSWORD]@HOST[:PORT]/DATABASE, with ?auth=iam for RDS IAM
     #[arg(long, value_name = "URL", required = true)]
     from: Option<String>,
@@ -100,7 +99,7 @@ struct PipelineArgs {
     sink_config: Vec<String>,
     /// Only run the checks, and print the connectors as a file for `kcctl apply`
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -173,7 +172,7 @@ async fn is_ordered(session: &Session<'_>, args: &ReplicateArgs) -> Result<bool,
     Ok(stored.is_none_or(|source| source.config.is_ordered_copy()))
 }
 
-async fn check(
+pub(crate) async fn check(
     session: &Session<'_>,
     request: &v1::CreatePipelineRequest,
 ) -> Result<v1::PipelinePlan, CommandError> {
@@ -182,7 +181,7 @@ async fn check(
     Ok(session.submit_pipeline(true, send).await?)
 }
 
-async fn create(
+pub(crate) async fn create(
     session: &Session<'_>,
     request: &v1::CreatePipelineRequest,
 ) -> Result<v1::PipelinePlan, CommandError> {
@@ -191,7 +190,7 @@ async fn create(
     Ok(session.submit_pipeline(false, send).await?)
 }
 
-fn apply_libpq_variables(
+pub(crate) fn apply_libpq_variables(
     printer: &Printer,
     request: &mut v1::CreatePipelineRequest,
     client: Client,
@@ -212,7 +211,7 @@ fn apply_libpq_variables(
 }
 
 /// Adds local passwords to the URLs of the fields that need one. Returns whether it has added any.
-fn add_passwords(
+pub fn add_passwords(
     printer: &Printer,
     request: &mut v1::CreatePipelineRequest,
     is_needed: impl Fn(&str) -> bool,
@@ -259,7 +258,7 @@ async fn unless_interrupted<T>(
     }
 }
 
-fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateError> {
+pub(crate) fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateError> {
     // Check the name here although the server checks it too, because the server logs the name, which may be a misplaced
     // URL with a password.
     let name = args.name.clone();

@@ -171,7 +171,7 @@ pub(super) async fn run(session: &Session<'_>, args: &VerifyArgs) -> Result<(), 
 }
 
 /// Compares one target with its source, for a caller that handles Ctrl-C itself.
-pub(super) async fn compare(session: &Session<'_>, source: &str, sink: &str) -> Result<(), CommandError> {
+pub(crate) async fn compare(session: &Session<'_>, source: &str, sink: &str) -> Result<(), CommandError> {
     let args = VerifyArgs {
         name: source.to_owned(),
         sink: Some(sink.to_owned()),

@@ -41,11 +41,6 @@ pub(crate) enum ReplicateError {
     Variable(#[from] crate::passwords::VariableError),
     #[error(transparent)]
     Libpq(#[from] crate::libpq::LibpqError),
-    #[error(
-        "the data directory has connector \"{0}\" of another pipeline; check NAME and `--data-dir`, or run \
-         several pipelines with `towpath server --no-kafka`"
-    )]
-    OtherPipeline(String),
     /// A finding about the request as a whole.
     #[error("{message}")]
     Refused {
@@ -74,13 +69,6 @@ pub(crate) enum ReplicateError {
     InterruptedOrdered,
     #[error("interrupted; the server may still create the pipeline")]
     InterruptedRequest,
-    #[error("interrupted before the command had finished")]
-    Unfinished,
-    #[error(
-        "nothing was removed: the data directory has no such pipeline; check NAME and `--data-dir`, or if its files \
-         are lost, add `--from` to drop its replication slot"
-    )]
-    NotInDirectory,
     #[error("{unit} has failed")]
     Failed { unit: String, trace: String },
     #[error("the copy is not complete: after {}, {reason}", durations::show(*.after))]

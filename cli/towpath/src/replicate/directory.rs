@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use towpath_kafka_api::KafkaClients;
-use towpath_kcctl::Level;
+use towpath_kcctl::embedded::Level;
 use towpath_rest::TOKEN_FILE;
 
 use crate::printer::Printer;

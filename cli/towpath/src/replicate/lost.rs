@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use towpath_connect::{ConfigMap, ConnectorError};
-use towpath_kcctl::LocalCopy;
 use towpath_pipelines::{LeftoverSearch, SourceUrlError, is_generated_name};
 use towpath_raft::{DiskError, OpenError};
 use towpath_server::StartError;
 
+use super::copy::LocalCopy;
 use crate::planes::PlanesError;
 use crate::printer::Printer;
 

@@ -12,12 +12,13 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use towpath_kafka_api::KafkaClients;
-use towpath_kcctl::{FullDisk, Monitor};
 use towpath_local_log::check_space;
 use towpath_server::{MetricsWriter, Probes, serve_probes};
 use towpath_telemetry::metrics::{Kind, Samples};
 
 use super::directory;
+use super::monitor::Monitor;
+use super::snapshot::FullDisk;
 
 /// Dropping it closes the port.
 pub(super) struct Monitoring {

@@ -9,10 +9,9 @@ use tokio::time::{Instant, sleep};
 use towpath_rest::health::Severity;
 use towpath_wire::v1::CopyStatus;
 
-use super::observer::causes;
 use super::{LIVE, LOADING, PARKED, RECEIVING, problem, progress, table_copied_line, warn_of_changes};
 use crate::api::if_found;
-use crate::commands::diagnosis::without_class;
+use crate::commands::diagnosis::{causes, without_class};
 use crate::commands::health::with_fix;
 use crate::failure::{CommandError, CopyError, listed};
 use crate::output::Outcomes;

@@ -8,7 +8,7 @@ use crate::output::{self, Documents, Format};
 use crate::printer::Printer;
 use crate::untrusted_text::sanitize_line;
 
-pub(super) fn print(printer: &Printer, plan: &PipelinePlan, format: Format) {
+pub(crate) fn print(printer: &Printer, plan: &PipelinePlan, format: Format) {
     let documents: Vec<_> = plan
         .connectors
         .iter()

@@ -1,13 +1,12 @@
 //! The reasons of a pipeline's verdict, for a user of `towpath replicate`, who knows its flags but not its connectors.
 //! Everything is chosen by a reason's code and severity.
 
+use towpath_kcctl::embedded::sanitize_line;
 use towpath_wire::v1::{Pipeline, PipelineFinding};
-
-use crate::untrusted_text::sanitize_line;
 
 pub(super) const FAILING: &str = "FAILING";
 pub(super) const DEGRADED: &str = "DEGRADED";
-pub(crate) const NOTICE: &str = "NOTICE";
+pub(super) const NOTICE: &str = "NOTICE";
 
 pub(super) const DISK_FULL: &str = "disk-full";
 pub(super) const NO_STATUS: &str = "no-status";

@@ -4,15 +4,13 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout};
+use towpath_kcctl::embedded::{Client, Error, LOADING, causes};
 use towpath_wire::v1::{Pipeline, PipelineFinding};
 
-use super::LOADING;
+use super::CLIENT_TIMEOUT;
 use super::monitor::Monitor;
 use super::reasons::{self, FAILING, UNAVAILABLE};
 use super::snapshot::{HEALTHY, Phase, Snapshot};
-use crate::api::{ApiError, if_found};
-use crate::commands::diagnosis::without_class;
-use crate::session::Session;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between writes of the status file while the phase and the verdict stay the same.
@@ -27,8 +25,8 @@ const START_GRACE: Duration = Duration::from_secs(3);
 const REASON_DELAY: Duration = Duration::from_secs(12);
 
 /// Takes the snapshots of one run.
-pub(crate) struct Observer<'a> {
-    session: &'a Session<'a>,
+pub(super) struct Observer<'a> {
+    client: &'a Client<'a>,
     monitor: &'a Monitor,
     pub(super) is_new: bool,
     began_at: Instant,
@@ -46,17 +44,17 @@ pub(crate) struct Observer<'a> {
 
 impl<'a> Observer<'a> {
     /// `is_new` says whether this run has created the pipeline.
-    pub(crate) async fn start(
-        session: &'a Session<'a>,
+    pub(super) async fn start(
+        client: &'a Client<'a>,
         monitor: &'a Monitor,
         pipeline: &Pipeline,
         is_new: bool,
-    ) -> Result<Self, ApiError> {
-        let stored = session.cluster.stored(false).await?;
+    ) -> Result<Self, Error> {
+        let stored = client.stored(false).await?;
         let source = stored.get(&pipeline.source);
         let now = Instant::now();
         Ok(Self {
-            session,
+            client,
             monitor,
             is_new,
             began_at: now,
@@ -72,7 +70,7 @@ impl<'a> Observer<'a> {
     }
 
     /// Takes snapshots for a caller that prints its own progress. Returns only if the server fails.
-    pub(crate) async fn run(mut self) -> ApiError {
+    pub(super) async fn run(mut self) -> Error {
         loop {
             if let Err(error) = Box::pin(self.next()).await {
                 return error;
@@ -83,15 +81,13 @@ impl<'a> Observer<'a> {
     /// Waits for the next snapshot, and publishes it.
     ///
     /// # Errors
-    /// If the pipeline is deleted, or the server gives no status for the session's timeout.
-    pub(super) async fn next(&mut self) -> Result<Snapshot, ApiError> {
+    /// If the pipeline is deleted, or the server gives no status for [`CLIENT_TIMEOUT`].
+    pub(super) async fn next(&mut self) -> Result<Snapshot, Error> {
         loop {
             let answer = timeout(STATUS_TIMEOUT, Box::pin(self.refresh())).await;
             match answer {
                 Ok(Ok(())) => self.answered_at = Instant::now(),
-                Ok(Err(error))
-                    if !error.is_transient() || self.answered_at.elapsed() >= self.session.timeout =>
-                {
+                Ok(Err(error)) if !error.is_transient() || self.answered_at.elapsed() >= CLIENT_TIMEOUT => {
                     return Err(error);
                 }
                 Ok(Err(_)) | Err(_) => {}
@@ -128,19 +124,13 @@ impl<'a> Observer<'a> {
         Ok(snapshot)
     }
 
-    async fn refresh(&mut self) -> Result<(), ApiError> {
+    async fn refresh(&mut self) -> Result<(), Error> {
         sleep_until(self.poll_at).await;
         self.poll_at = Instant::now() + POLL_INTERVAL;
-        self.pipeline = describe(self.session, &self.pipeline.name).await?;
+        self.pipeline = describe(self.client, &self.pipeline.name).await?;
 
         if self.slot.is_some() && Instant::now() >= self.measure_at {
-            let load = self.session.cluster.load().await?;
-            let source = load
-                .connectors
-                .iter()
-                .find(|one| one.name == self.pipeline.source);
-            self.retained_bytes =
-                source.and_then(|source| source.tasks.first()?.load?.progress?.retained_bytes);
+            self.retained_bytes = self.client.retained_bytes(&self.pipeline.source).await?;
             if self.retained_bytes.is_some() {
                 self.measure_at = Instant::now() + RETAINED_INTERVAL;
             }
@@ -169,11 +159,11 @@ impl<'a> Observer<'a> {
 
 /// Describes the pipeline, and adds the errors of tasks that cannot start, as when a database is down after a reboot.
 /// The verdict omits those errors at first.
-async fn describe(session: &Session<'_>, name: &str) -> Result<Pipeline, ApiError> {
-    let mut pipeline = session.cluster.pipeline(name).await?;
+async fn describe(client: &Client<'_>, name: &str) -> Result<Pipeline, Error> {
+    let mut pipeline = client.pipeline(name).await?;
     let sinks = pipeline.targets.iter().map(|target| &target.sink);
     for connector in sinks.chain([&pipeline.source]) {
-        let status = if_found(session.cluster.status(connector).await)?;
+        let status = client.find_status(connector).await?;
         let task = status.and_then(|mut status| status.tasks.pop());
         let retrying = task.filter(|task| task.status.state == "RESTARTING");
         if let Some(trace) = retrying.and_then(|task| task.status.trace) {
@@ -190,11 +180,4 @@ async fn describe(session: &Session<'_>, name: &str) -> Result<Pipeline, ApiErro
         }
     }
     Ok(pipeline)
-}
-
-/// Returns the messages of a status trace, which has the format of a Java stack trace.
-pub(super) fn causes(trace: &str) -> String {
-    let causes = trace.split("\nCaused by: ");
-    let messages: Vec<_> = causes.map(|cause| without_class(cause).trim()).collect();
-    messages.join(": ")
 }

@@ -11,11 +11,11 @@ use super::reasons::{DEGRADED, DISK_FULL, FAILING, NO_STATUS, UNAVAILABLE};
 /// writes of the status file.
 const MAX_SNAPSHOT_AGE_MS: i64 = 15_000;
 
-pub(crate) const HEALTHY: &str = "HEALTHY";
+pub(super) const HEALTHY: &str = "HEALTHY";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Phase {
+pub(super) enum Phase {
     #[default]
     Starting,
     Copying,
@@ -28,26 +28,26 @@ pub(crate) enum Phase {
 /// The state of a copy at one time. It is also the content of the status file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Snapshot {
-    pub(crate) observed_ms: i64,
-    pub(crate) phase: Phase,
+pub(super) struct Snapshot {
+    pub(super) observed_ms: i64,
+    pub(super) phase: Phase,
     /// The replication slot of a PostgreSQL source.
-    pub(crate) slot: Option<String>,
-    pub(crate) retained_bytes: Option<u64>,
+    pub(super) slot: Option<String>,
+    pub(super) retained_bytes: Option<u64>,
     /// Its reasons are worded for the command, and sanitized.
-    pub(crate) pipeline: Pipeline,
+    pub(super) pipeline: Pipeline,
 }
 
 /// The state of a data directory whose disk is full.
 #[derive(Debug)]
-pub struct FullDisk {
-    pub directory: PathBuf,
+pub(super) struct FullDisk {
+    pub(super) directory: PathBuf,
     /// Whether no changes are copied. Until then, the copy uses the space that it had kept in reserve.
-    pub is_blocking: bool,
+    pub(super) is_blocking: bool,
 }
 
 impl Phase {
-    pub(crate) fn title(self) -> &'static str {
+    pub(super) fn title(self) -> &'static str {
         match self {
             Self::Starting => "Starting",
             Self::Copying => "Copying",
@@ -61,18 +61,18 @@ impl Phase {
 
 impl Snapshot {
     /// Adds what the reader of a snapshot knows now: that the snapshot is too old, or that the disk is full.
-    pub(crate) fn update(&mut self, disk: Option<FullDisk>) {
+    pub(super) fn update(&mut self, disk: Option<FullDisk>) {
         if self.is_outdated() {
             self.add_missing_status();
         }
         self.add_disk(disk);
     }
 
-    pub(crate) fn is_outdated(&self) -> bool {
+    pub(super) fn is_outdated(&self) -> bool {
         towpath_clock::now_ms() - self.observed_ms > MAX_SNAPSHOT_AGE_MS
     }
 
-    pub(crate) fn has_full_disk(&self) -> bool {
+    pub(super) fn has_full_disk(&self) -> bool {
         self.pipeline
             .reasons
             .iter()
@@ -123,12 +123,12 @@ impl Snapshot {
     }
 
     /// Whether changes are copied, and will continue to be.
-    pub(crate) fn is_working(&self) -> bool {
+    pub(super) fn is_working(&self) -> bool {
         matches!(self.phase, Phase::Copying | Phase::Following) && !self.has_full_disk()
     }
 
     /// The verdict in lower case, or the phase of a copy that has no problem but is not running.
-    pub(crate) fn health(&self) -> String {
+    pub(super) fn health(&self) -> String {
         let is_idle = !matches!(self.phase, Phase::Copying | Phase::Following);
         if is_idle && ![FAILING, DEGRADED].contains(&self.pipeline.verdict.as_str()) {
             return self.phase.title().to_lowercase();

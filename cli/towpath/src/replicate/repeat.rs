@@ -1,15 +1,11 @@
 //! Makes a stored pipeline match a repeated command. Unless something has changed, no database has to be reachable.
 
 use clap::Args;
+use towpath_kcctl::embedded::{Client, password_for_removal, sanitize_line};
 use towpath_types::{Chain, ConnectorConfig, TargetState, copy};
 use towpath_wire::v1::{CreatePipelineRequest, Pipeline, PipelinePlan, UpdateRules};
 
-use crate::api::Change;
-use crate::commands::replicate::create;
-use crate::failure::{CommandError, ReplicateError};
-use crate::passwords;
-use crate::session::Session;
-use crate::untrusted_text::sanitize_line;
+use super::error::CopyError;
 
 // The options that remove the rules of an earlier run. A doc comment would replace the command's description.
 #[derive(Debug, Args)]
@@ -46,19 +42,19 @@ impl RemovalArgs {
 
 /// Stops the pipeline's running connectors. Paused connectors copy nothing, and stay paused. Another pipeline
 /// runs too, unless it is the only one: then NAME or the directory is wrong.
-pub(super) async fn stop(session: &Session<'_>, pipeline: &str) -> Result<(), CommandError> {
+pub(super) async fn stop(client: &Client<'_>, pipeline: &str) -> Result<(), CopyError> {
     let source = format!("{pipeline}-source");
-    let mut running = session.cluster.stored(true).await?;
+    let mut running = client.stored(true).await?;
     let has_pipeline = running.contains_key(&source);
     running.retain(|_, connector| connector.state == Some(TargetState::Running));
     for (name, connector) in &running {
         if connector.config.get(copy::SOURCE).unwrap_or(name) == source {
-            session.cluster.change(name, Change::Stop).await?;
+            client.stop(name).await?;
         } else if has_pipeline {
             let text = format!("connector \"{name}\" of another pipeline in this data directory runs too");
-            session.printer.warning(&sanitize_line(&text));
+            client.printer().warning(&sanitize_line(&text));
         } else {
-            return Err(ReplicateError::OtherPipeline(sanitize_line(name)).into());
+            return Err(CopyError::OtherPipeline(sanitize_line(name)));
         }
     }
     Ok(())
@@ -66,16 +62,16 @@ pub(super) async fn stop(session: &Session<'_>, pipeline: &str) -> Result<(), Co
 
 /// Applies the request and resumes the stopped connectors, unless the plan is invalid.
 pub(super) async fn update(
-    session: &Session<'_>,
+    client: &Client<'_>,
     request: &CreatePipelineRequest,
     pipeline: &Pipeline,
-) -> Result<PipelinePlan, CommandError> {
-    let mut plan = create(session, request).await?;
+) -> Result<PipelinePlan, CopyError> {
+    let mut plan = client.create(request).await?;
 
     advise_on_differences(&mut plan, pipeline);
-    warn_of_alias(session, &plan, pipeline);
+    warn_of_alias(client, &plan, pipeline);
     if plan.is_valid {
-        resume(session, pipeline).await?;
+        resume(client, pipeline).await?;
     }
     Ok(plan)
 }
@@ -100,12 +96,12 @@ fn has_all_targets(plan: &PipelinePlan, pipeline: &Pipeline) -> bool {
     targets.all(|target| plan.connectors.iter().any(|planned| planned.name == target.sink))
 }
 
-async fn resume(session: &Session<'_>, pipeline: &Pipeline) -> Result<(), CommandError> {
-    let stored = session.cluster.stored(true).await?;
+async fn resume(client: &Client<'_>, pipeline: &Pipeline) -> Result<(), CopyError> {
+    let stored = client.stored(true).await?;
     let sinks = pipeline.targets.iter().map(|target| &target.sink);
     for name in sinks.chain([&pipeline.source]) {
         if stored.get(name).and_then(|connector| connector.state) == Some(TargetState::Stopped) {
-            session.cluster.change(name, Change::Resume).await?;
+            client.resume(name).await?;
         }
     }
     Ok(())
@@ -113,33 +109,33 @@ async fn resume(session: &Session<'_>, pipeline: &Pipeline) -> Result<(), Comman
 
 /// Stores the source's new password for a removal. Unlike [`update`], it needs no other options, and no target.
 pub(super) async fn update_password(
-    session: &Session<'_>,
+    client: &Client<'_>,
     url: &str,
     pipeline: &Pipeline,
-) -> Result<(), CommandError> {
+) -> Result<(), CopyError> {
     const KEY: &str = "database.password";
-    let Some(source) = session.cluster.stored(false).await?.remove(&pipeline.source) else {
+    let Some(source) = client.stored(false).await?.remove(&pipeline.source) else {
         return Ok(());
     };
 
     let user = source.config.get("database.user").unwrap_or_default();
-    let password = passwords::for_removal(session.printer, url, &pipeline.source_url, user);
+    let password = password_for_removal(client.printer(), url, &pipeline.source_url, user);
     if let Some(password) = password.filter(|new| source.config.get(KEY) != Some(new.as_str())) {
         let patch = ConnectorConfig::from_iter([(KEY, password.as_str())]);
         // The server tests the login. `PGPASSWORD` may be the target's, so the stored password can still be right.
-        if let Err(error) = session.cluster.patch_config(&pipeline.source, &patch).await {
+        if let Err(error) = client.patch_config(&pipeline.source, &patch).await {
             let text = format!(
                 "using the stored password, because the new one failed the checks: {}",
                 Chain(&error)
             );
-            session.printer.warning(&sanitize_line(&text));
+            client.printer().warning(&sanitize_line(&text));
         }
     }
     Ok(())
 }
 
 /// Warns that the tables that occupy an added target may be the pipeline's own, under another host name.
-fn warn_of_alias(session: &Session<'_>, plan: &PipelinePlan, pipeline: &Pipeline) {
+fn warn_of_alias(client: &Client<'_>, plan: &PipelinePlan, pipeline: &Pipeline) {
     let is_added = |sink: &str| pipeline.targets.iter().all(|target| target.sink != sink);
     if plan
         .findings
@@ -156,6 +152,6 @@ fn warn_of_alias(session: &Session<'_>, plan: &PipelinePlan, pipeline: &Pipeline
              nothing, and repeat the earlier address",
             urls.join(" and ")
         );
-        session.printer.warning(&sanitize_line(&text));
+        client.printer().warning(&sanitize_line(&text));
     }
 }

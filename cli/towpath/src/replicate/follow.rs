@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_kcctl::embedded::{
+    Error, LIVE, Printer, RECEIVING, UNKNOWN, progress, sanitize_line, seconds, table_copied_line,
+    warn_of_changes,
+};
 use towpath_wire::v1::{CopyStatus, Pipeline, PipelineFinding};
 
 use super::observer::Observer;
 use super::reasons::NOTICE;
 use super::snapshot::{HEALTHY, Phase, Snapshot};
-use super::{LIVE, RECEIVING, UNKNOWN, progress, seconds, table_copied_line, warn_of_changes};
-use crate::api::ApiError;
-use crate::printer::Printer;
-use crate::untrusted_text::sanitize_line;
 
 /// The interval between lines in a log while a table loads.
 const LOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ struct Follower<'a> {
 }
 
 /// Reports on the pipeline continuously. Returns only if the pipeline is deleted or the cluster fails.
-pub(crate) async fn follow(printer: &Printer, mut observer: Observer<'_>, kcctl_hint: &str) -> ApiError {
+pub(super) async fn follow(printer: &Printer, mut observer: Observer<'_>, kcctl_hint: &str) -> Error {
     let mut follower = Follower {
         printer,
         was_live: BTreeMap::new(),

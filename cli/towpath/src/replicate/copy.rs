@@ -1,49 +1,32 @@
-//! The client side of `towpath replicate`, whose server runs in the same process. It reads no kcctl context.
-
-mod failures;
-mod repeat;
-pub(crate) mod status;
+//! The client side of `towpath replicate`: creates, follows or removes the pipeline through the process's own API.
 
 use std::io::IsTerminal as _;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::{Arg, Args};
-use towpath_rest::COMMAND_LINE_USER;
+use towpath_kcctl::embedded::{
+    self, Client, CommandLog, PipelineArgs, Printer, add_passwords, apply_libpq_variables, resolve_variables,
+    sanitize_line,
+};
 use towpath_telemetry::LogFormat;
 use towpath_transport::Tls;
 use towpath_types::Chain;
 use towpath_wire::v1;
 
-use super::{PipelineArgs, add_passwords, apply_libpq_variables, check, create, files, request};
-use crate::api::if_found;
-use crate::command_log::CommandLog;
-use crate::commands::copy::monitor::Monitor;
-use crate::commands::copy::observer::Observer;
-use crate::commands::copy::{Goal, follow};
-use crate::commands::pipelines::{delete, plan};
-use crate::commands::verify;
-use crate::failure::{Attempt, CommandError, Exit, ReplicateError};
-use crate::libpq::Client;
-use crate::output::{Format, Outcomes};
-use crate::passwords::resolve_variables;
-use crate::printer::Printer;
-use crate::report;
-use crate::session::Session;
-use crate::target::Target;
-use crate::untrusted_text::sanitize_line;
-
-/// The default of kcctl's `--timeout`.
-const TIMEOUT: Duration = Duration::from_secs(90);
+use super::error::CopyError;
+use super::follow::follow;
+use super::monitor::Monitor;
+use super::observer::Observer;
+use super::{CLIENT_TIMEOUT, failures, repeat};
 
 /// The options of `towpath replicate` that describe the copy.
 #[derive(Debug, Args)]
 #[command(mut_args = always_ordered)]
-pub struct LocalCopyArgs {
+pub(crate) struct LocalCopyArgs {
     #[command(flatten)]
-    pipeline: PipelineArgs,
+    pub(super) pipeline: PipelineArgs,
     #[command(flatten)]
     removals: repeat::RemovalArgs,
     /// Exit when the copy has caught up and is verified, and remove the pipeline. After a failure or Ctrl-C, only a
@@ -64,53 +47,49 @@ pub struct LocalCopyArgs {
 }
 
 impl LocalCopyArgs {
+    pub(crate) fn is_status(&self) -> bool {
+        self.status
+    }
+
     /// Returns the log that replaces the plain output, if JSON is requested or a continuous copy has no terminal.
-    pub fn command_log(&self, format: LogFormat) -> Option<CommandLog> {
+    pub(crate) fn command_log(&self, format: LogFormat) -> Option<CommandLog> {
         let is_continuous = !(self.once || self.remove || self.status || self.pipeline.dry_run);
         let is_unattended = is_continuous && !std::io::stderr().is_terminal();
         (format == LogFormat::Json || is_unattended).then_some(CommandLog(format))
     }
 }
 
-/// One run of `towpath replicate`.
-pub struct LocalCopy {
+/// One run of `towpath replicate`. It has no `Debug`, because the request has passwords.
+pub(super) struct LocalCopy {
     printer: Printer,
     request: v1::CreatePipelineRequest,
     args: LocalCopyArgs,
 }
 
 /// The server of a [`LocalCopy`].
-#[derive(Debug)]
-pub struct LocalServer {
-    pub grpc_address: SocketAddr,
-    pub tls: Option<Tls>,
+pub(super) struct LocalServer {
+    pub(super) grpc_address: SocketAddr,
+    pub(super) tls: Option<Tls>,
     /// The hint that is printed after advice that names a kcctl command.
-    pub kcctl_hint: String,
-    pub remove_command: String,
-    pub monitor: Arc<Monitor>,
+    pub(super) kcctl_hint: String,
+    pub(super) remove_command: String,
+    pub(super) monitor: Arc<Monitor>,
 }
 
 /// How a run has ended. Its errors have been printed.
 #[derive(Debug)]
-pub struct Ending {
-    pub code: ExitCode,
+pub(super) struct Ending {
+    pub(super) code: ExitCode,
     /// Whether the server has no connector, so that its files can be removed.
-    pub is_empty: bool,
+    pub(super) is_empty: bool,
     /// Whether the pipeline existed when the run began.
-    pub was_stored: bool,
-}
-
-impl std::fmt::Debug for LocalCopy {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // Print no fields, because the request has passwords.
-        f.debug_struct("LocalCopy").finish_non_exhaustive()
-    }
+    pub(super) was_stored: bool,
 }
 
 impl LocalCopy {
     /// # Errors
     /// Prints what is wrong with the options, and returns the exit code.
-    pub fn new(args: LocalCopyArgs, log: Option<CommandLog>) -> Result<Self, ExitCode> {
+    pub(super) fn new(args: LocalCopyArgs, log: Option<CommandLog>) -> Result<Self, ExitCode> {
         let printer = Printer::embedded(log);
         match local_request(&printer, &args) {
             Ok(request) => Ok(Self {
@@ -118,29 +97,29 @@ impl LocalCopy {
                 request,
                 args,
             }),
-            Err(error) => Err(ExitCode::from(report(&printer, Err(error.into())) as u8)),
+            Err(error) => Err(error.report(&printer)),
         }
     }
 
     /// The pipeline's name, which is safe as a file name.
-    pub fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.request.name
     }
 
-    pub fn is_dry_run(&self) -> bool {
+    pub(super) fn is_dry_run(&self) -> bool {
         self.args.pipeline.dry_run
     }
 
-    pub fn is_removal(&self) -> bool {
+    pub(super) fn is_removal(&self) -> bool {
         self.args.remove
     }
 
-    pub fn is_forced(&self) -> bool {
+    pub(super) fn is_forced(&self) -> bool {
         self.args.force
     }
 
     /// Returns the URLs with which `--remove` looks for a pipeline that has lost its files. `None` without `--from`.
-    pub fn removal_request(&self) -> Option<v1::CreatePipelineRequest> {
+    pub(super) fn removal_request(&self) -> Option<v1::CreatePipelineRequest> {
         if !self.args.remove || self.request.source_url.is_empty() {
             return None;
         }
@@ -156,19 +135,17 @@ impl LocalCopy {
     ///
     /// # Errors
     /// The reason why the worker must not start.
-    pub async fn stop_stored(&self, address: SocketAddr, tls: Option<Tls>) -> Result<(), String> {
+    pub(super) async fn stop_stored(&self, address: SocketAddr, tls: Option<Tls>) -> Result<(), String> {
         let stop = async { repeat::stop(&self.connect(address, tls).await?, self.name()).await };
         stop.await.map_err(|error| Chain(&error).to_string())
     }
 
-    async fn connect(&self, address: SocketAddr, tls: Option<Tls>) -> Result<Session<'_>, CommandError> {
-        let mut target = Target::parse(&format!("grpc://{COMMAND_LINE_USER}@{address}"))?;
-        target.tls = tls;
-        Session::open(&self.printer, target, TIMEOUT).await
+    async fn connect(&self, address: SocketAddr, tls: Option<Tls>) -> Result<Client<'_>, embedded::Error> {
+        Client::connect(&self.printer, address, tls, CLIENT_TIMEOUT).await
     }
 
     /// Runs until the command is done or `stop` completes.
-    pub async fn run(&self, server: &LocalServer, stop: impl Future<Output = ()>) -> Ending {
+    pub(super) async fn run(&self, server: &LocalServer, stop: impl Future<Output = ()>) -> Ending {
         let result = tokio::select! {
             biased;
             result = Box::pin(self.run_session(server, stop)) => result,
@@ -177,13 +154,13 @@ impl LocalCopy {
         // A closed terminal is not a failure of the copy.
         let _closed = self.printer.finish();
         result.unwrap_or_else(|error| {
-            error.print(&self.printer);
+            let code = error.report(&self.printer);
             self.printer.status(&format!(
                 "hint: a replication slot may remain in the source; `{}` removes it. After a password change, add \
                  `--from` with the new one",
                 server.remove_command
             ));
-            Ending { code: ExitCode::FAILURE, is_empty: false, was_stored: true }
+            Ending { code, is_empty: false, was_stored: true }
         })
     }
 
@@ -191,36 +168,39 @@ impl LocalCopy {
         &self,
         server: &LocalServer,
         stop: impl Future<Output = ()>,
-    ) -> Result<Ending, CommandError> {
-        let session = &self.connect(server.grpc_address, server.tls.clone()).await?;
-        let before = if_found(session.cluster.pipeline(self.name()).await)?;
+    ) -> Result<Ending, CopyError> {
+        let client = &self.connect(server.grpc_address, server.tls.clone()).await?;
+        let before = client.find_pipeline(self.name()).await?;
 
         let ended = tokio::select! {
             biased;
-            result = Box::pin(self.copy(session, server, before.as_ref())) => Some(result),
-            error = Box::pin(failures::await_final(session)) => Some(Err(error.into())),
+            result = Box::pin(self.copy(client, server, before.as_ref())) => Some(result),
+            error = Box::pin(failures::await_final(client)) => Some(Err(error)),
             () = stop => None,
         };
         let is_interrupted = ended.is_none();
-        let exit = report(&self.printer, ended.unwrap_or_else(|| self.interruption()));
+        let code = match ended.unwrap_or_else(|| self.interruption()) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => error.report(&self.printer),
+        };
         self.printer.explain_kcctl(&server.kcctl_hint);
 
-        let exists = if_found(session.cluster.pipeline(self.name()).await)?.is_some();
-        let is_over = self.args.remove || (self.args.once && (exit == Exit::Success || before.is_none()));
+        let exists = client.find_pipeline(self.name()).await?.is_some();
+        let is_over = self.args.remove || (self.args.once && (code == ExitCode::SUCCESS || before.is_none()));
         if exists {
             let request = v1::DeletePipelineRequest {
                 name: self.name().to_owned(),
                 dry_run: !is_over,
                 force: self.args.force,
             };
-            let mut resources = delete::delete(session, &request).await?;
+            let mut resources = client.delete(&request).await?;
             // Resources of these kinds exist only in the data directory.
             resources.retain(|resource| {
                 resource.state == "FAILED"
                     || !["connector", "topic", "offsets"].contains(&resource.kind.as_str())
             });
             if is_over {
-                self.printer.lines(&delete::lines(&resources, false));
+                client.print_deleted(&resources);
             } else {
                 self.describe_remains(&resources, server);
             }
@@ -232,18 +212,18 @@ impl LocalCopy {
             self.printer.status("Stopped before the copy began");
         }
         Ok(Ending {
-            code: ExitCode::from(exit as u8),
-            is_empty: is_settled && session.cluster.stored(false).await?.is_empty(),
+            code,
+            is_empty: is_settled && client.stored(false).await?.is_empty(),
             was_stored: before.is_some(),
         })
     }
 
     async fn copy(
         &self,
-        session: &Session<'_>,
+        client: &Client<'_>,
         server: &LocalServer,
         before: Option<&v1::Pipeline>,
-    ) -> Result<(), CommandError> {
+    ) -> Result<(), CopyError> {
         let plan = match before {
             Some(pipeline) if self.args.remove => {
                 if !self.request.target_urls.is_empty() {
@@ -251,7 +231,7 @@ impl LocalCopy {
                         .warning("`--remove` ignores `--to`, and removes the whole pipeline");
                 }
                 Box::pin(repeat::update_password(
-                    session,
+                    client,
                     &self.request.source_url,
                     pipeline,
                 ))
@@ -260,24 +240,19 @@ impl LocalCopy {
             }
             // The caller then looks for the pipeline's slot in the source.
             None if self.args.remove && !self.request.source_url.is_empty() => return Ok(()),
-            None if self.args.remove => return Err(ReplicateError::NotInDirectory.into()),
-            Some(pipeline) => Box::pin(repeat::update(session, &self.request, pipeline)).await?,
-            None if self.is_dry_run() => check(session, &self.request).await?,
-            None => create(session, &self.request).await?,
+            None if self.args.remove => return Err(CopyError::NotInDirectory),
+            Some(pipeline) => Box::pin(repeat::update(client, &self.request, pipeline)).await?,
+            None if self.is_dry_run() => client.check(&self.request).await?,
+            None => client.create(&self.request).await?,
         };
 
-        plan::report(session, &plan, Format::Table, Attempt::Create)?;
+        client.report_plan(&plan)?;
         if self.is_dry_run() {
-            files::print(&self.printer, &plan, Format::Table);
+            client.print_connectors(&plan);
             return Ok(());
         }
 
-        let pipeline = session.cluster.pipeline(self.name()).await?;
-        let sinks: Vec<_> = pipeline
-            .targets
-            .iter()
-            .map(|target| target.sink.clone())
-            .collect();
+        let pipeline = client.pipeline(self.name()).await?;
         let verb = if before.is_some() {
             "Continuing"
         } else {
@@ -294,38 +269,22 @@ impl LocalCopy {
             }
         }
 
-        let observer = Observer::start(session, &server.monitor, &pipeline, before.is_none()).await?;
+        let observer = Observer::start(client, &server.monitor, &pipeline, before.is_none()).await?;
         if !self.args.once {
             return Err(follow(&self.printer, observer, &server.kcctl_hint).await.into());
         }
 
-        let goal = Goal {
-            source: &pipeline.source,
-            sinks: &sinks,
-            must_catch_up: plan::must_catch_up(&plan),
-            is_continued: before.is_some(),
-            ..Goal::default()
-        };
         tokio::select! {
             biased;
-            result = self.verify_when_copied(session, goal) => result,
+            result = client.verify_when_copied(&pipeline, &plan, before.is_some()) => Ok(result?),
             error = Box::pin(observer.run()) => Err(error.into()),
         }
     }
 
-    async fn verify_when_copied(&self, session: &Session<'_>, goal: Goal<'_>) -> Result<(), CommandError> {
-        let Goal { source, sinks, .. } = goal;
-        Box::pin(goal.wait(session, &mut Outcomes::new(&self.printer, Format::Table))).await?;
-        for sink in sinks {
-            Box::pin(verify::compare(session, source, sink)).await?;
-        }
-        Ok(())
-    }
-
     /// Returns the result of a run that a signal has ended. A signal is the normal end only of a continuous copy.
-    fn interruption(&self) -> Result<(), CommandError> {
+    fn interruption(&self) -> Result<(), CopyError> {
         if self.args.once || self.is_dry_run() {
-            return Err(ReplicateError::Unfinished.into());
+            return Err(CopyError::Unfinished);
         }
         Ok(())
     }
@@ -372,8 +331,8 @@ fn always_ordered(arg: Arg) -> Arg {
 fn local_request(
     printer: &Printer,
     args: &LocalCopyArgs,
-) -> Result<v1::CreatePipelineRequest, ReplicateError> {
-    let mut request = request(&args.pipeline)?;
+) -> Result<v1::CreatePipelineRequest, embedded::Error> {
+    let mut request = embedded::request(&args.pipeline)?;
     // Each such run ends by removing its pipeline, and is meant to be repeated.
     request.adopt |= args.once;
     request.update_rules = Some(args.removals.to_request());
@@ -389,7 +348,7 @@ fn local_request(
         }
     }
 
-    apply_libpq_variables(printer, &mut request, Client::ThisProcess)?;
+    apply_libpq_variables(printer, &mut request)?;
     if !args.remove {
         add_passwords(printer, &mut request, |_| true);
     }

@@ -10,24 +10,19 @@ use super::reasons::{self, NOTICE};
 use super::snapshot::{FullDisk, Phase, Snapshot};
 
 /// The latest state of this process's copy.
-pub struct Monitor {
+pub(super) struct Monitor {
     file: PathBuf,
     full_disk: Box<dyn Fn() -> Option<FullDisk> + Send + Sync>,
     /// `None` until the pipeline runs. A std mutex: never held across an await.
     latest: Mutex<Option<Snapshot>>,
 }
 
-impl std::fmt::Debug for Monitor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Monitor")
-            .field("file", &self.file)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Monitor {
     /// `file` receives the snapshots for `--status`. `full_disk` must not block.
-    pub fn new(file: PathBuf, full_disk: impl Fn() -> Option<FullDisk> + Send + Sync + 'static) -> Self {
+    pub(super) fn new(
+        file: PathBuf,
+        full_disk: impl Fn() -> Option<FullDisk> + Send + Sync + 'static,
+    ) -> Self {
         Self {
             file,
             full_disk: Box::new(full_disk),
@@ -39,7 +34,7 @@ impl Monitor {
     ///
     /// # Errors
     /// The body, unless the copy is working.
-    pub fn health(&self) -> Result<Value, Value> {
+    pub(super) fn health(&self) -> Result<Value, Value> {
         let mut snapshot = self.lock().clone().unwrap_or_else(|| Snapshot {
             observed_ms: towpath_clock::now_ms(),
             ..Snapshot::default()
@@ -60,7 +55,7 @@ impl Monitor {
     }
 
     /// Records that the copy has stopped now.
-    pub fn mark_stopped(&self) {
+    pub(super) fn mark_stopped(&self) {
         let mut latest = self.lock();
         if let Some(snapshot) = &mut *latest {
             snapshot.phase = Phase::Stopped;
@@ -96,7 +91,7 @@ mod tests {
 
     use super::reasons::{DEGRADED, FAILING};
     use super::*;
-    use crate::commands::copy::snapshot::HEALTHY;
+    use crate::replicate::snapshot::HEALTHY;
 
     fn following(age_ms: i64, reasons: Vec<PipelineFinding>) -> Snapshot {
         let target = PipelineTarget {
