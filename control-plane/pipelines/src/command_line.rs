@@ -14,7 +14,7 @@ use crate::parameters::is_password;
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Finding, Report};
 use crate::searchable;
-use crate::shaping::{RuleKind, TABLE_RULE_KEYS};
+use crate::shaping::{RuleKind, TABLE_RULE_KEYS, split_casts};
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST};
 use crate::targets::INDEX_PREFIX;
 
@@ -122,8 +122,8 @@ fn merge(wanted: &mut Connector, stored: &ConnectorConfig, option: &str, report:
 /// Puts the stored cast rules that the command omits before its own, which therefore take precedence.
 fn keep_omitted_casts(sink: &mut Connector, stored: &ConnectorConfig, report: &mut Report) {
     let given = sink.config.get(CASTS).unwrap_or_default();
-    let given = split_rules(given);
-    let mut omitted = split_rules(stored.get(CASTS).unwrap_or_default());
+    let given = split_casts(given);
+    let mut omitted = split_casts(stored.get(CASTS).unwrap_or_default());
     // Target schemas share the setting, but the command replaces them.
     omitted.retain(|rule| !given.contains(rule) && !RuleKind::TargetSchema.is_rule(rule));
     if omitted.is_empty() {
@@ -139,21 +139,6 @@ fn keep_omitted_casts(sink: &mut Connector, stored: &ConnectorConfig, report: &m
     let all = [omitted, given].concat().join(",");
     sink.config.insert(CASTS, all);
     report.warning(Finding::general(message).with_fix(fix));
-}
-
-/// Splits at the commas outside quoted names and parentheses, as in `decimal(P,S)`.
-fn split_rules(list: &str) -> Vec<&str> {
-    let mut is_quoted = false;
-    let mut is_enclosed = false;
-    let rules = list.split(move |character| {
-        match character {
-            '"' => is_quoted = !is_quoted,
-            '(' | ')' if !is_quoted => is_enclosed = character == '(',
-            _ => {}
-        }
-        character == ',' && !is_quoted && !is_enclosed
-    });
-    rules.map(str::trim).filter(|rule| !rule.is_empty()).collect()
 }
 
 fn is_changeable(key: &str) -> bool {

@@ -130,7 +130,7 @@ impl RuleKind {
 
     fn entries(self, setting: &str) -> Vec<&str> {
         let mut entries = match self {
-            Self::TargetSchema => split(setting, &[','], &['"']),
+            Self::TargetSchema => split_casts(setting),
             Self::Condition | Self::Embed => split(setting, &[';'], &QUOTES),
         };
         entries.retain(|entry| !entry.is_empty());
@@ -278,6 +278,21 @@ impl RuleEdit {
             |subject| Finding::general(format!("there is no `{field}` for \"{subject}\" to remove"));
         pipeline.warnings.extend(unmatched.into_iter().map(warning));
     }
+}
+
+/// Splits cast rules at the commas outside quoted names and parentheses, as in `decimal(P,S)`.
+pub(crate) fn split_casts(list: &str) -> Vec<&str> {
+    let mut is_quoted = false;
+    let mut is_enclosed = false;
+    let rules = list.split(move |character| {
+        match character {
+            '"' => is_quoted = !is_quoted,
+            '(' | ')' if !is_quoted => is_enclosed = character == '(',
+            _ => {}
+        }
+        character == ',' && !is_quoted && !is_enclosed
+    });
+    rules.map(str::trim).filter(|rule| !rule.is_empty()).collect()
 }
 
 /// Splits at the separators outside quotes, and trims the parts.
