@@ -1,30 +1,43 @@
-//! Keeps the two record formats of the CDC crates apart, so that a change to one cannot break the other.
+//! Keeps the two sides of a connector crate apart, so that a change to one cannot break the other: the record formats
+//! of the CDC crates, and the JDBC source and sink.
 //!
-//! Only `lib.rs`, `connector` and `validation` may import a format. Nothing else may import those three, because a
-//! format could otherwise reach the other through them.
+//! Only a crate's top modules may import a side. Nothing else may import those, because a side could otherwise reach
+//! the other through them.
 
 use std::fs;
 use std::path::Path;
 
 use towpath_testkit::repository_root;
 
-const CRATES: [&str; 2] = ["postgres-cdc", "mysql-cdc"];
-const FORMATS: [&str; 2] = ["debezium", "ordered"];
-const TOP: [&str; 3] = ["lib", "connector", "validation"];
+struct Layout {
+    sides: [&'static str; 2],
+    /// The modules that may import both sides.
+    top: &'static [&'static str],
+}
+
+const CDC: Layout = Layout {
+    sides: ["debezium", "ordered"],
+    top: &["lib", "connector", "validation"],
+};
+const JDBC: Layout = Layout {
+    sides: ["source", "sink"],
+    top: &["lib"],
+};
 
 /// A path from the crate's root.
 type ItemPath<'a> = Vec<&'a str>;
 
 /// Returns the forbidden paths in a file. `file` is relative to `src`, and `modules` has the top-level modules.
-fn violations(file: &str, text: &str, modules: &[&str]) -> Vec<String> {
+fn violations(layout: &Layout, file: &str, text: &str, modules: &[&str]) -> Vec<String> {
     let module: ItemPath<'_> = file.trim_end_matches(".rs").split('/').collect();
     let own = module[0];
-    if TOP.contains(&own) {
+    if layout.top.contains(&own) {
         return Vec::new();
     }
 
     // Anything at the root that is not a module, such as a glob or a re-export, belongs to `lib.rs`.
-    let is_shared = |name: &&str| modules.contains(name) && !FORMATS.contains(name) && !TOP.contains(name);
+    let is_shared =
+        |name: &&str| modules.contains(name) && !layout.sides.contains(name) && !layout.top.contains(name);
     let is_allowed = |path: &ItemPath<'_>| path.first().is_some_and(|name| *name == own || is_shared(name));
     let forbidden = paths(&tokens(text), &module)
         .into_iter()
@@ -149,28 +162,48 @@ fn collect(folder: &Path, src: &Path, files: &mut Vec<String>) {
     }
 }
 
+fn crate_violations(name: &str, layout: &Layout) -> Vec<String> {
+    let src = repository_root().join(format!("data-plane/connectors/{name}/src"));
+    let mut files = Vec::new();
+    collect(&src, &src, &mut files);
+    let top_level = files.iter().filter(|file| !file.contains('/'));
+    let modules: Vec<_> = top_level.map(|file| file.trim_end_matches(".rs")).collect();
+    assert!(
+        layout.sides.iter().all(|side| modules.contains(side)),
+        "{name} has both sides"
+    );
+
+    files
+        .iter()
+        .flat_map(|file| {
+            violations(
+                layout,
+                file,
+                &fs::read_to_string(src.join(file)).unwrap(),
+                &modules,
+            )
+        })
+        .collect()
+}
+
 #[test]
 fn record_formats_do_not_depend_on_each_other() {
-    for name in CRATES {
-        let src = repository_root().join(format!("data-plane/connectors/{name}/src"));
-        let mut files = Vec::new();
-        collect(&src, &src, &mut files);
-        let top_level = files.iter().filter(|file| !file.contains('/'));
-        let modules: Vec<_> = top_level.map(|file| file.trim_end_matches(".rs")).collect();
-        assert!(
-            FORMATS.iter().all(|format| modules.contains(format)),
-            "{name} has both formats"
-        );
-
-        let broken: Vec<_> = files
-            .iter()
-            .flat_map(|file| violations(file, &fs::read_to_string(src.join(file)).unwrap(), &modules))
-            .collect();
+    for name in ["postgres-cdc", "mysql-cdc"] {
+        let broken = crate_violations(name, &CDC);
         assert!(
             broken.is_empty(),
             "move the shared code of {name} to `server` or `catalog`: {broken:#?}"
         );
     }
+}
+
+#[test]
+fn jdbc_source_and_sink_do_not_depend_on_each_other() {
+    let broken = crate_violations("jdbc", &JDBC);
+    assert!(
+        broken.is_empty(),
+        "move the shared code beside `source` and `sink`: {broken:#?}"
+    );
 }
 
 /// Each way to write a forbidden path, to prove that the check can fail.
@@ -200,7 +233,7 @@ mod examples {
             r##"const QUOTES: Texts = ('"', '\'', "\"//", r"\", r#"""#); use crate::debezium::Task;"##,
         ] {
             assert_eq!(
-                violations("ordered/task.rs", text, &MODULES),
+                violations(&CDC, "ordered/task.rs", text, &MODULES),
                 ["ordered/task.rs must not use `crate::debezium::Task`"],
                 "{text}"
             );
@@ -219,7 +252,19 @@ mod examples {
             ("ordered/task.rs", "use crate as root;"),
             ("ordered.rs", "use super::*;"),
         ] {
-            assert_eq!(violations(file, text, &MODULES).len(), 1, "{file}: {text}");
+            assert_eq!(violations(&CDC, file, text, &MODULES).len(), 1, "{file}: {text}");
+        }
+    }
+
+    #[test]
+    fn imports_between_the_jdbc_source_and_sink_are_reported() {
+        for (file, text) in [
+            ("sink/task.rs", "use crate::source::session;"),
+            ("source.rs", "use super::sink;"),
+            ("keys.rs", "pub(crate) use crate::sink::keys::BATCH_SIZE;"),
+        ] {
+            let found = violations(&JDBC, file, text, &["keys", "sink", "source"]);
+            assert_eq!(found.len(), 1, "{file}: {text}");
         }
     }
 
@@ -241,7 +286,7 @@ mod examples {
             ),
             ("validation/tables.rs", "use crate::{debezium, ordered};"),
         ] {
-            assert_eq!(violations(file, text, &MODULES), [""; 0]);
+            assert_eq!(violations(&CDC, file, text, &MODULES), [""; 0]);
         }
     }
 }
