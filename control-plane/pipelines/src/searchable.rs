@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use towpath_types::ConnectorConfig;
 use towpath_types::copy::{self, EMBED, EMBED_ONLY, SEARCHABLE};
+use towpath_types::sql::postgres::quote_identifier;
 
 use crate::cluster::StoredConnectors;
 use crate::endpoint::Engine;
@@ -219,7 +220,7 @@ fn entry(parts: &[&str]) -> String {
         if part.chars().all(is_word_character) {
             return (*part).to_owned();
         }
-        format!("\"{}\"", part.replace('"', "\"\""))
+        quote_identifier(part)
     });
     quoted.collect::<Vec<_>>().join(".")
 }

@@ -53,6 +53,6 @@ pub use source::{ExactlyOnceSupport, OffsetReader, SourceConnector, SourceTask, 
 #[doc(inline)]
 pub use towpath_java_regex as pattern;
 #[doc(hidden)]
-pub use towpath_types::{ErrorCode, SettingError, database_url, quoted, target};
+pub use towpath_types::{ErrorCode, SettingError, database_url, quoted, sql, target};
 pub use transaction::{TransactionContext, TransactionEnd, TransactionRequests};
 pub use transform::{Predicate, Transform};

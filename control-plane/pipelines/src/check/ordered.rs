@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use towpath_types::copy::check::{CopyCheck, SourcePreparation, TargetCheck, UNUSED_TARGET};
 use towpath_types::copy::{EMBED, EMBED_ONLY, LOCKSTEP, ORDERED, REPLACES, SEARCHABLE, WHERE, is_enabled};
 use towpath_types::debezium::topics::CHECK_OVERRIDES;
+use towpath_types::sql::postgres::quote_identifier;
 use towpath_types::{ConnectorConfig, references};
 
 use super::{Checker, SLOT, Severity, Stage};
@@ -87,7 +88,7 @@ impl Checker<'_> {
             let message = format!("before you run the script, replace `{user}` in it with the user's name");
             self.report.warning(Finding::general(message));
         }
-        let role = format!("\"{}\"", user.replace('"', "\"\""));
+        let role = quote_identifier(user);
         self.report.script = preparation.script.render(&role);
         Ok(preparation)
     }

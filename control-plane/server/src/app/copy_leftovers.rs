@@ -3,6 +3,7 @@
 
 use towpath_pipelines::DeclaredTarget;
 use towpath_state::ClusterState;
+use towpath_types::sql::postgres::quote_identifier;
 use towpath_types::target::is_search_sink;
 use towpath_types::{ConnectorConfig, ConnectorKind, copy};
 
@@ -40,7 +41,7 @@ fn source_removal(config: &ConnectorConfig) -> Option<String> {
     {
         text += &format!(
             ", and run `DROP PUBLICATION {};` in the source database",
-            quoted(name)
+            quote_identifier(name)
         );
     }
     Some(text)
@@ -59,12 +60,11 @@ pub(super) fn sink_removal(name: &str, config: &ConnectorConfig, targets: &[Decl
             name.to_lowercase()
         )
     } else if url.starts_with("jdbc:postgresql:") && schema.len() <= MAX_NAME_BYTES {
-        format!("remove the state with `DROP SCHEMA {} CASCADE;`", quoted(&schema))
+        format!(
+            "remove the state with `DROP SCHEMA {} CASCADE;`",
+            quote_identifier(&schema)
+        )
     } else {
         "drop the objects whose names start with \"_towpath_\", once no other sink writes there".to_owned()
     }
-}
-
-pub(super) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }

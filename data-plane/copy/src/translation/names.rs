@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use towpath_connect::sql::postgres::quote_identifier;
+
 use super::Translator;
 use super::rules::{Action, Rule, Rules};
 use crate::messages::user_type::Kind;
@@ -126,7 +128,7 @@ fn with_moved_types(expression: &str, moved: &BTreeMap<Name, &str>) -> String {
     let replace = |text: &str| {
         moved.iter().find_map(|(old, schema)| {
             let rest = strip_name(text, &old.schema)?.strip_prefix('.')?;
-            strip_name(rest, &old.name).map(|_| format!("{}.{rest}", quoted(schema)))
+            strip_name(rest, &old.name).map(|_| format!("{}.{rest}", quote_identifier(schema)))
         })
     };
 
@@ -155,13 +157,9 @@ fn with_moved_types(expression: &str, moved: &BTreeMap<Name, &str>) -> String {
 /// Returns the text after a leading identifier, if that is `name` with or without quotes.
 fn strip_name<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let rest = text
-        .strip_prefix(&quoted(name))
+        .strip_prefix(&quote_identifier(name))
         .or_else(|| text.strip_prefix(name))?;
     (!rest.starts_with(|next: char| next.is_alphanumeric() || "_$\"".contains(next))).then_some(rest)
-}
-
-fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 fn table_advice(table: &Name) -> String {

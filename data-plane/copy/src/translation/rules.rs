@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use towpath_connect::sql::postgres::quote_identifier;
+
 use crate::keys::{CASTS, shell_word};
 use crate::messages::{Column, Fallback, Name, Table, Type, TypeKind};
 
@@ -372,5 +374,5 @@ fn quoted(name: &str) -> String {
     if is_plain(name) {
         return name.to_owned();
     }
-    format!("\"{}\"", name.replace('"', "\"\""))
+    quote_identifier(name)
 }

@@ -5,8 +5,9 @@
 
 use towpath_cdc::TableId;
 use towpath_connect::Result;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_mysql_ddl::{Session, emptied_table, mentioned_tables};
-use towpath_mysql_wire::{quote_identifier, quote_literal};
+use towpath_mysql_wire::quote_literal;
 
 use crate::server::database::query_once;
 use crate::settings::Settings;

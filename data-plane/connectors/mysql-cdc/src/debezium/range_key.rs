@@ -1,8 +1,9 @@
 //! The columns by which a table is read in ranges, and the statements that read it.
 
 use towpath_cdc::modes::{from_hex, hex};
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
-use towpath_mysql_wire::{TextRow, quote_identifier};
+use towpath_mysql_wire::TextRow;
 
 use super::captured::Captured;
 use super::live_table::LiveTable;

@@ -11,12 +11,13 @@ use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::validation::listed;
 use towpath_cdc::{TableId, TextMask};
 use towpath_connect::copy::check::{SetupScript, SourcePreparation, SourceSchema};
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::adoption;
 use towpath_copy::keys::{ORDERED, WHERE};
 use towpath_copy::messages::{Type, TypeKind};
 use towpath_copy::secret_columns;
 use towpath_copy::translation::encode_definitions;
-use towpath_mysql_wire::{Error, Flavor, quote_identifier};
+use towpath_mysql_wire::{Error, Flavor};
 
 use self::conditions::probe_conditions;
 use super::connect::identity;

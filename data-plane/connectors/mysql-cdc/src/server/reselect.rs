@@ -12,8 +12,9 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use towpath_cdc::TableId;
 use towpath_connect::Result;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_mysql_types::TextCodec;
-use towpath_mysql_wire::{Cell, Error, Image, LogPosition, LoggedColumn, Rows, TextRow, quote_identifier};
+use towpath_mysql_wire::{Cell, Error, Image, LogPosition, LoggedColumn, Rows, TextRow};
 
 use super::barrier::{Barrier, visible_position};
 use super::codes::{LOCK_WAIT_TIMEOUT, is_table_missing};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use towpath_cdc::TableId;
 use towpath_connect::Result;
-use towpath_mysql_wire::{Connection, Flavor, TextRow, quote_identifier};
+use towpath_connect::sql::mysql::quote_identifier;
+use towpath_mysql_wire::{Connection, Flavor, TextRow};
 
 use crate::settings::Settings;
 

@@ -1,6 +1,6 @@
 //! Publishes stored generated columns, which PostgreSQL 18 requires if they are part of a replica identity.
 
-use towpath_postgres_wire::quote_identifier;
+use towpath_connect::sql::postgres::quote_identifier;
 
 use crate::settings::Settings;
 

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use futures::future::OptionFuture;
 use futures::join;
 use towpath_cdc::TableId;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_types::{ListedTable, list_tables};
-use towpath_postgres_wire::{quote_identifier, quote_literal};
+use towpath_postgres_wire::quote_literal;
 use tracing::{info, warn};
 
 use super::generated::{creates_with_generated, publish_generated_sql};

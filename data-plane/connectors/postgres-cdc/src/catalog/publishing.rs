@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use towpath_connect::Result;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_postgres_types::ListedTable;
-use towpath_postgres_wire::quote_identifier;
 use tracing::{debug, info};
 
 use super::survey::{CatalogSnapshot, Relation, Surveyed};

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use towpath_connect::resource::CreatedResource;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_wire::{Connection, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, quote_literal};
 
 use super::identity_trigger;
 use crate::server::database::UNDEFINED_OBJECT;

@@ -17,9 +17,10 @@ use futures::try_join;
 use towpath_cdc::TextMask;
 use towpath_cdc::hidden::Mark;
 use towpath_connect::Result;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_copy::conditions::Filter;
 use towpath_copy::messages::{Column, Name, Problem, Table, Type, TypeKind};
-use towpath_postgres_wire::{Connection, Tuple, quote_identifier};
+use towpath_postgres_wire::{Connection, Tuple};
 
 use self::expressions::{Expressions, Object};
 use self::flaws::Inspector;

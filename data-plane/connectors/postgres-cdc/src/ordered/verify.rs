@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_connect::copy::CopyReader;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::messages::Table;
 use towpath_copy::verify::{
     RowConsumer, SnapshotReader, SourceReader, SourceSnapshot, SourceTable, fetch_statements, recycle,
 };
-use towpath_postgres_wire::{Connection, Fetched, Guard, quote_identifier};
+use towpath_postgres_wire::{Connection, Fetched, Guard};
 
 use super::checks::Moment;
 use super::definitions::{Definition, Definitions};

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use futures::join;
 use towpath_cdc::TableId;
 use towpath_connect::Result;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_postgres_types::{Catalog, Described, ListedTable, list_tables};
-use towpath_postgres_wire::{Connection, Relation, Tuple, quote_identifier};
+use towpath_postgres_wire::{Connection, Relation, Tuple};
 
 use crate::settings::Settings;
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_wire::{Connection, Fetched, Lsn, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Fetched, Lsn, Tuple, quote_literal};
 use tracing::{info, warn};
 
 use super::database::{Database, is_true, parsed};

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_wire::{Lsn, Tuple, quote_identifier};
+use towpath_postgres_wire::{Lsn, Tuple};
 
 use super::database::{Database, joined, parsed};
 

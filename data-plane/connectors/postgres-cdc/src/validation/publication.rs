@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_cdc::Operation;
 use towpath_cdc::validation::{Available, PublicationEntry, causes};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{Finding, FindingKind, Severity};
-use towpath_postgres_wire::{Connection, Error, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Error, quote_literal};
 
 use super::advice::{first_listed, grantable_role, missing_identities, publication_list, without_ownership};
 use super::server::{Hosting, Server};

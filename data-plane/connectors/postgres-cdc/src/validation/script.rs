@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use towpath_connect::copy::check::SetupScript;
-use towpath_postgres_wire::quote_identifier;
+use towpath_connect::sql::postgres::quote_identifier;
 
 use crate::catalog::publication::create_statement;
 use crate::ordered::{Flaw, FlawKind};

@@ -1,6 +1,7 @@
 //! Checks the server's version and settings, the right to replicate, and the replication slot.
 
-use towpath_postgres_wire::{Connection, Error, Tuple, quote_identifier, quote_literal};
+use towpath_connect::sql::postgres::quote_identifier;
+use towpath_postgres_wire::{Connection, Error, Tuple, quote_literal};
 
 use super::{Findings, HOSTNAME, USER};
 use crate::claims::SERVER_START;

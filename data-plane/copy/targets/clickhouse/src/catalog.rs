@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
+use towpath_connect::sql::clickhouse::quote_identifier;
 
 use crate::client::Client;
 use crate::errors::{EMPTIED, MISSING_ROW, RequestError, STORAGE_LOST};
-use crate::sql::{identifier, list, literal};
+use crate::sql::{list, literal};
 use crate::storage::{Dependent, Storage, view_comment_prefix};
 
 #[derive(Default)]
@@ -82,7 +83,7 @@ impl Catalog {
         let database = &client.storage_database;
         let sources = [
             format!(" FROM {database}."),
-            format!(" FROM {}.", identifier(database)),
+            format!(" FROM {}.", quote_identifier(database)),
         ];
         let is_own = |sql: &str| {
             sql.contains(" AS _towpath FINAL ") && sources.iter().any(|source| sql.contains(source))

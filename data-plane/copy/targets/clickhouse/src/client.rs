@@ -9,6 +9,7 @@ use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;
 use towpath_connect::ConfigMap;
 use towpath_connect::database_url::{DatabaseUrl, split_port};
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::target::URL;
 use towpath_connector_kit::SettingError;
 use towpath_http_client::{Credentials, Proxy, Tls, Verification, check_host, read_body};
@@ -16,7 +17,6 @@ use towpath_http_client::{Credentials, Proxy, Tls, Verification, check_host, rea
 use crate::errors::RequestError;
 use crate::keys::{PASSWORD, TLS_SCHEME, TRUST_STORE, USER, declaration};
 use crate::settings::{MAX_INSERT_TIME, Settings};
-use crate::sql::identifier;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The read timeout. It is longer than the two minutes for which the server waits for a table's lock.
@@ -162,12 +162,16 @@ impl Client {
 
     /// Returns the quoted, qualified name of a view.
     pub(crate) fn view(&self, name: &str) -> String {
-        format!("{}.{}", identifier(&self.database), identifier(name))
+        format!("{}.{}", quote_identifier(&self.database), quote_identifier(name))
     }
 
     /// Returns the quoted, qualified name of a table in the storage database.
     pub(crate) fn table(&self, name: &str) -> String {
-        format!("{}.{}", identifier(&self.storage_database), identifier(name))
+        format!(
+            "{}.{}",
+            quote_identifier(&self.storage_database),
+            quote_identifier(name)
+        )
     }
 
     /// Runs a statement that has no result.

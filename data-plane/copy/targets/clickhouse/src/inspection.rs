@@ -7,6 +7,7 @@ mod views;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::sink::{Inspection, Place, Role};
 
@@ -20,7 +21,6 @@ use crate::history::hiding::check_hidden_data;
 use crate::history::views::{check_history, drop_history_views, find_hidden_histories};
 use crate::history::{Histories, reloads};
 use crate::pace::Pace;
-use crate::sql::identifier;
 use crate::state::State;
 use crate::storage::{LOAD_PREFIX, Storage};
 use crate::tables::additions;
@@ -113,7 +113,10 @@ async fn drop_columns(client: &Client, storage: &Storage, columns: &Columns) -> 
 
         let table = client.table(&storage.table);
         if let Some(error) = client
-            .attempt(format!("ALTER TABLE {table} DROP COLUMN {}", identifier(name)))
+            .attempt(format!(
+                "ALTER TABLE {table} DROP COLUMN {}",
+                quote_identifier(name)
+            ))
             .await?
         {
             let message = format!(

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
 
 use crate::client::Client;
 use crate::dialect::ClickHouseDialect;
 use crate::names::{MAX_NAMES_BYTES, MIN_TABLE_NAME_BYTES, file_name_bytes};
 use crate::settings::SINGLE_NODE;
-use crate::sql::{identifier, literal};
+use crate::sql::literal;
 
 /// The first long-term release in which `FINAL` is exact with skipping indexes.
 const MIN_VERSION: [u32; 2] = [25, 8];
@@ -98,7 +99,7 @@ async fn refuse_cluster(client: &Client) -> Result<()> {
         Ok(_) => Err(ConnectorError::config(format!(
             "the target has the macro `replica`, so it may be part of a cluster; {ONE_SERVER}; if it is a single \
              server, set `{SINGLE_NODE}=true`, or run in ClickHouse: GRANT SELECT ON system.clusters TO {};",
-            identifier(&client.login.user)
+            quote_identifier(&client.login.user)
         ))),
     }
 }
@@ -120,7 +121,10 @@ pub(crate) async fn create_databases(client: &Client) -> Result<()> {
     for name in [&client.database, &client.storage_database] {
         if !existing.contains_key(name) {
             client
-                .execute(format!("CREATE DATABASE IF NOT EXISTS {}", identifier(name)))
+                .execute(format!(
+                    "CREATE DATABASE IF NOT EXISTS {}",
+                    quote_identifier(name)
+                ))
                 .await?;
         }
     }

@@ -2,10 +2,6 @@
 
 use towpath_copy::translation::to_hex;
 
-pub(crate) fn identifier(name: &str) -> String {
-    format!("`{}`", name.replace('\\', r"\\").replace('`', r"\`"))
-}
-
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', r"\\").replace('\'', r"\'"))
 }

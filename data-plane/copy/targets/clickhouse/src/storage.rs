@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use serde_json::{Value, json};
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_copy::messages::{Column, Table};
 use uuid::Uuid;
 
@@ -20,7 +21,7 @@ use self::positions::Layout;
 use self::scales::Digits;
 use crate::client::Client;
 use crate::names::{unused_name, view_name};
-use crate::sql::{identifier, list, literal};
+use crate::sql::{list, literal};
 use crate::types::column_type;
 use crate::values::ColumnType;
 
@@ -123,7 +124,7 @@ impl Field {
     }
 
     pub(crate) fn quoted(&self) -> String {
-        identifier(&self.name)
+        quote_identifier(&self.name)
     }
 
     pub(crate) fn declaration(&self) -> String {
@@ -268,13 +269,13 @@ impl Storage {
                 format!("_towpath.{}", field.quoted()),
                 field.data_type.is_nullable,
             );
-            format!("{value} AS {}", identifier(&field.alias))
+            format!("{value} AS {}", quote_identifier(&field.alias))
         }))
     }
 
     /// Returns the view's comment. It changes with the view's casts, so that an inspection replaces outdated ones.
     pub(crate) fn view_comment(&self, client: &Client) -> String {
-        let comment = view_comment_prefix(client) + &identifier(&self.table);
+        let comment = view_comment_prefix(client) + &quote_identifier(&self.table);
         if self
             .fields
             .iter()
@@ -300,5 +301,8 @@ pub(crate) fn index_name(expression: &str) -> String {
 
 /// The start of the comment that identifies this sink's views.
 pub(crate) fn view_comment_prefix(client: &Client) -> String {
-    format!("{STORAGE_COMMENT} to {}.", identifier(&client.storage_database))
+    format!(
+        "{STORAGE_COMMENT} to {}.",
+        quote_identifier(&client.storage_database)
+    )
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::error::Chain;
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::target::URL;
 use towpath_connect::{ConfigMap, ConfigWarning, ConnectorError, Result};
 use towpath_connector_kit::SettingError;
@@ -18,7 +19,7 @@ use crate::catalog::Catalog;
 use crate::client::Client;
 use crate::keys::USER;
 use crate::names::view_name;
-use crate::sql::{identifier, list, literal};
+use crate::sql::{list, literal};
 use crate::state::State;
 use crate::{numbers, server};
 
@@ -118,10 +119,13 @@ async fn missing_grants(client: &Client) -> Result<Vec<String>> {
         } else {
             ", CREATE DATABASE"
         };
-        needed.push(format!("{PRIVILEGES}{creation} ON {}.*", identifier(database)));
+        needed.push(format!(
+            "{PRIVILEGES}{creation} ON {}.*",
+            quote_identifier(database)
+        ));
     }
 
-    let statement = |grant: &str| format!("GRANT {grant} TO {};", identifier(&client.login.user));
+    let statement = |grant: &str| format!("GRANT {grant} TO {};", quote_identifier(&client.login.user));
     let mut statements = Vec::new();
     for grant in needed {
         if client.text(format!("CHECK GRANT {grant}")).await?.trim() == "0" {
@@ -133,7 +137,7 @@ async fn missing_grants(client: &Client) -> Result<Vec<String>> {
     if !statements.is_empty() {
         statements.push(statement(&format!(
             "OPTIMIZE ON {}.*",
-            identifier(&client.storage_database)
+            quote_identifier(&client.storage_database)
         )));
     }
     Ok(statements)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::{ConfigMap, Result};
 use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::messages::Table;
@@ -17,7 +18,6 @@ use crate::client::Client;
 use crate::names::view_name;
 use crate::rows::Rows;
 use crate::server;
-use crate::sql::identifier;
 use crate::state::State;
 use crate::storage::scales::can_show;
 use crate::types::column_type;
@@ -44,7 +44,12 @@ impl SnapshotReader for Reader {
         let columns: Vec<_> = table
             .columns
             .iter()
-            .map(|column| (identifier(&column.name), column_type(column).scalar.nullable()))
+            .map(|column| {
+                (
+                    quote_identifier(&column.name),
+                    column_type(column).scalar.nullable(),
+                )
+            })
             .collect();
         let view = self.client.view(view_name(table));
         self.scan = Some(Rows::select(&self.client, &columns, &view).await?);

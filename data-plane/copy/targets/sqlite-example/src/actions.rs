@@ -1,12 +1,13 @@
 //! Turns each action into SQL, and decides what its failure means: `Diverged` reloads the table, and `Rejected` parks it.
 
 use rusqlite::{Connection, Result};
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::messages::{Column, Problem};
 use towpath_copy::sink::FaultKind::{Diverged, Rejected};
 use towpath_copy::sink::{Action, Alteration, Difference, Place, Publication, Role, TargetError};
 
 use crate::database::{table_error, target_error};
-use crate::dialect::{column_list, quoted, quoted_table, to_value, type_name, visible_name};
+use crate::dialect::{column_list, quoted_table, to_value, type_name, visible_name};
 use crate::{rows, state};
 
 pub(crate) fn perform(db: &Connection, action: &Action) -> Result<(), TargetError> {
@@ -79,18 +80,26 @@ fn alter(db: &Connection, Alteration { place, definition }: &Alteration) -> Resu
 fn alter_columns(db: &Connection, table: &str, difference: &Difference<'_>) -> Result<()> {
     let alter = |clause: String| db.execute_batch(&format!("ALTER TABLE {table} {clause}"));
     for column in &difference.dropped_columns {
-        alter(format!("DROP COLUMN {}", quoted(&column.name)))?;
+        alter(format!("DROP COLUMN {}", quote_identifier(&column.name)))?;
     }
     // Columns can exchange their names, so each gets a temporary one first.
     for (old, _) in &difference.changed_columns {
-        alter(format!("RENAME {} TO _towpath_{}", quoted(&old.name), old.id))?;
+        alter(format!(
+            "RENAME {} TO _towpath_{}",
+            quote_identifier(&old.name),
+            old.id
+        ))?;
     }
     for (_, new) in &difference.changed_columns {
-        alter(format!("RENAME _towpath_{} TO {}", new.id, quoted(&new.name)))?;
+        alter(format!(
+            "RENAME _towpath_{} TO {}",
+            new.id,
+            quote_identifier(&new.name)
+        ))?;
     }
     for column in &difference.added_columns {
         alter(format!("ADD COLUMN {}", column_definition(column)))?;
-        let fill = format!("UPDATE {table} SET {} = ?", quoted(&column.name));
+        let fill = format!("UPDATE {table} SET {} = ?", quote_identifier(&column.name));
         db.execute(&fill, [to_value(column, column.fill.as_deref())])?;
     }
     Ok(())
@@ -105,7 +114,7 @@ fn rename(db: &Connection, place: &Place, name: &str) -> Result<()> {
     db.execute_batch(&format!(
         "ALTER TABLE {} RENAME TO {}",
         quoted_table(place),
-        quoted(name)
+        quote_identifier(name)
     ))
 }
 
@@ -120,5 +129,5 @@ fn reload(place: &Place, reason: &str) -> TargetError {
 }
 
 fn column_definition(column: &Column) -> String {
-    format!("{} {}", quoted(&column.name), type_name(column))
+    format!("{} {}", quote_identifier(&column.name), type_name(column))
 }

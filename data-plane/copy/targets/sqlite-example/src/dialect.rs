@@ -1,6 +1,7 @@
 //! SQLite's names, types and values.
 
 use rusqlite::types::Value;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::messages::{Column, Name, Problem, Table, TypeKind};
 use towpath_copy::sink::{Place, Role};
 use towpath_copy::translation::{Dialect, Limits, from_hex, to_hex};
@@ -92,20 +93,15 @@ pub(crate) fn visible_name(table: &Table) -> &str {
 
 pub(crate) fn quoted_table(place: &Place) -> String {
     match place.role {
-        Role::Visible => quoted(visible_name(&place.definition)),
+        Role::Visible => quote_identifier(visible_name(&place.definition)),
         Role::Staging => format!("_towpath_staging_{}", place.number),
     }
-}
-
-/// Quotes a name with backticks, because SQLite reads an unknown column in double quotes as a string.
-pub(crate) fn quoted(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 pub(crate) fn column_list<'a>(columns: impl IntoIterator<Item = &'a Column>) -> String {
     columns
         .into_iter()
-        .map(|column| quoted(&column.name))
+        .map(|column| quote_identifier(&column.name))
         .collect::<Vec<_>>()
         .join(", ")
 }

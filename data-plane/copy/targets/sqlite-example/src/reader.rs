@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use rusqlite::Connection;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
 use towpath_copy::messages::Table;
 use towpath_copy::translation::Translator;
@@ -12,7 +13,7 @@ use towpath_copy::verify::{
 };
 
 use crate::database::{Database, target_error};
-use crate::dialect::{column_list, quoted, type_name, visible_name};
+use crate::dialect::{column_list, type_name, visible_name};
 use crate::{rows, state};
 
 pub(crate) struct Reader {
@@ -81,7 +82,7 @@ impl SnapshotReader for Reader {
         let sql = format!(
             "SELECT {}, _rowid_ FROM {} WHERE _rowid_ > {} ORDER BY _rowid_ LIMIT {limit}",
             column_list(&self.table.columns),
-            quoted(visible_name(&self.table)),
+            quote_identifier(visible_name(&self.table)),
             self.last_rowid
         );
 
@@ -132,8 +133,8 @@ fn compare(table: &Table, mut types: BTreeMap<String, String>) -> TargetTable {
     for extra in types.into_keys() {
         let fix = format!(
             "ALTER TABLE {} DROP {}",
-            quoted(visible_name(table)),
-            quoted(&extra)
+            quote_identifier(visible_name(table)),
+            quote_identifier(&extra)
         );
         compared.mismatches.insert(extra, ColumnMismatch::Extra(fix));
     }

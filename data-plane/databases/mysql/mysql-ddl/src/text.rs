@@ -1,6 +1,7 @@
 //! The text of statements and literals as Debezium shows it.
 
 use towpath_cdc::TableId;
+use towpath_types::sql::mysql::quote_identifier;
 
 use crate::dialect::Dialect;
 use crate::lexer::{Kind, Token, without_quotes};
@@ -44,11 +45,14 @@ pub(crate) fn comment(token: &Token<'_>, dialect: Dialect) -> Option<String> {
 }
 
 pub(crate) fn quoted_table(id: &TableId) -> String {
-    let quote = |name: &str| format!("`{}`", name.replace('`', "``"));
     if id.namespace.is_empty() {
-        quote(&id.name)
+        quote_identifier(&id.name)
     } else {
-        format!("{}.{}", quote(&id.namespace), quote(&id.name))
+        format!(
+            "{}.{}",
+            quote_identifier(&id.namespace),
+            quote_identifier(&id.name)
+        )
     }
 }
 

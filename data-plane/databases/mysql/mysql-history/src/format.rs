@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use towpath_cdc::TableId;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_mysql_ddl::{Catalog, ColumnDef, Known, TableDef, UniqueIndex};
 
@@ -251,11 +252,11 @@ impl Column {
 
 /// Returns `"database"."table"`.
 pub(crate) fn quoted(id: &TableId) -> String {
-    let name = id.name.replace('"', "\"\"");
+    let name = quote_identifier(&id.name);
     if id.namespace.is_empty() {
-        return format!("\"{name}\"");
+        return name;
     }
-    format!("\"{}\".\"{name}\"", id.namespace.replace('"', "\"\""))
+    format!("{}.{name}", quote_identifier(&id.namespace))
 }
 
 /// The inverse of [`quoted`]. Old releases of Debezium wrote no quotes.

@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use towpath_cdc::TableId;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
 use towpath_connector_kit::java_order;
 use towpath_mysql_ddl::{Catalog, Known, Options, Session, TableDef};
-use towpath_mysql_wire::{Connection, Error, ORIGINAL_TIME_ZONE, TextRow, quote_identifier};
+use towpath_mysql_wire::{Connection, Error, ORIGINAL_TIME_ZONE, TextRow};
 use tracing::warn;
 
 use crate::changes::Policy;

@@ -25,7 +25,7 @@ pub use charset::{Charset, charset_of_collation};
 pub use connection::{Connection, Fetched, ORIGINAL_TIME_ZONE};
 pub use error::Error;
 pub use gtid::{Gtid, GtidSet};
-pub use quote::{quote_identifier, quote_literal};
+pub use quote::quote_literal;
 pub use replication::{BinlogReader, DumpRequest, LogPosition, Start};
 pub use row::TextRow;
 pub use settings::Settings;

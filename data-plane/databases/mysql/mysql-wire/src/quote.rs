@@ -1,9 +1,4 @@
-//! Quotes names and values for SQL, in ways that are valid in every `sql_mode`.
-
-/// Quotes a database, table or column name.
-pub fn quote_identifier(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
-}
+//! Quotes values for SQL, in ways that are valid in every `sql_mode`.
 
 /// Quotes a string for use in an expression. The meaning of a backslash and of an empty string depends on `sql_mode`,
 /// so a string that is empty or has a backslash is written in hexadecimal. `SHOW ... LIKE` does not accept that form.

@@ -25,7 +25,7 @@ pub use exchange::Fetched;
 pub use guard::{Guard, GuardStatus};
 pub use lsn::{Lsn, ParseLsnError};
 pub use pgoutput::{Message, Relation, RelationColumn};
-pub use quote::{quote_identifier, quote_literal};
+pub use quote::quote_literal;
 pub use replication::{Received, ReplicationReader, StatusUpdate, StatusWriter};
 pub use settings::Settings;
 pub use tuple::{Cell, Tuple};

@@ -1,9 +1,4 @@
-//! Quotes names and values for SQL and replication commands.
-
-/// Returns `name` in double quotes.
-pub fn quote_identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
+//! Quotes values for SQL and replication commands.
 
 /// Returns `text` as an SQL string constant that does not depend on `standard_conforming_strings`. Behind a pooler, the
 /// server parses a query before that setting takes effect.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use towpath_java_regex::Pattern;
 use towpath_types::debezium::native_connector;
+use towpath_types::sql::postgres::quote_identifier;
 use towpath_types::{ConnectorConfig, copy};
 use towpath_wire::v1::ResourceClaim;
 
 use super::resource::{Kind, Resource};
 use crate::app::asking::REFERENCE;
-use crate::app::copy_leftovers::quoted;
 
 const HISTORY_TOPIC: &str = "schema.history.internal.kafka.topic";
 const HISTORY_BROKERS: &str = "schema.history.internal.kafka.bootstrap.servers";
@@ -98,7 +98,7 @@ impl Ownership {
         } else {
             format!(
                 "run `DROP PUBLICATION {};`{note} in the source database",
-                quoted(literal)
+                quote_identifier(literal)
             )
         };
 

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use towpath_cdc::TableId;
 use towpath_cdc::validation::Expressions;
 use towpath_connect::ConfigMap;
-use towpath_mysql_wire::{Error, TextRow, quote_identifier, quote_literal};
+use towpath_connect::sql::mysql::quote_identifier;
+use towpath_mysql_wire::{Error, TextRow, quote_literal};
 
 use crate::catalog::tables::table_id;
 use crate::server::sql::text;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use towpath_cdc::TableId;
 use towpath_cdc::naming::Naming;
 use towpath_cdc::requests::Requests;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_connect::{OffsetMap, Result};
-use towpath_mysql_wire::quote_identifier;
 
 use crate::catalog::hidden::ANY_TABLE;
 use crate::server::codes::{is_denied, is_table_missing};

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use towpath_cdc::TableId;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
-use towpath_mysql_wire::{Rows, RowsKind, quote_identifier};
+use towpath_mysql_wire::{Rows, RowsKind};
 
 use super::lookups;
 use crate::debezium::captured::{Captured, is_large};

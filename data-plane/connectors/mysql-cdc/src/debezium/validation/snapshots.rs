@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use towpath_cdc::TableId;
 use towpath_cdc::validation::causes;
-use towpath_mysql_wire::{Error, ORIGINAL_TIME_ZONE, quote_identifier};
+use towpath_connect::sql::mysql::quote_identifier;
+use towpath_mysql_wire::{Error, ORIGINAL_TIME_ZONE};
 
 use crate::server::sql::text;
 use crate::server::validation::hosting::Hosting;

@@ -4,11 +4,12 @@
 //! the later rows from the stream.
 
 use bytes::Bytes;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::cells::{self, Cell, Cells};
 use towpath_copy::connector::readers::unreadable;
 use towpath_copy::messages::Problem;
 use towpath_mysql_types::TextCodec;
-use towpath_mysql_wire::{Connection, quote_identifier};
+use towpath_mysql_wire::Connection;
 
 use crate::ordered::schema::Definition;
 use crate::server::sql::{quoted, range_condition};

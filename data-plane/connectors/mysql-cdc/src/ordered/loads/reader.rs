@@ -9,9 +9,10 @@ use futures::future::OptionFuture;
 use tokio::sync::oneshot;
 use towpath_cdc::TableId;
 use towpath_connect::ConnectorError;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::connector::readers::{Chunks, Event, unreadable};
 use towpath_copy::messages::Problem;
-use towpath_mysql_wire::{Connection, Error, LogPosition, quote_identifier};
+use towpath_mysql_wire::{Connection, Error, LogPosition};
 
 use super::cursor::Cursor;
 use crate::ordered::connect::Server;

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use towpath_cdc::TableId;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::conditions::{Collation, Conditions, Dialect, Filter, Operand, OperandType, Probe};
 use towpath_mysql_ddl::shape::{ColumnType, charset_of};
-use towpath_mysql_wire::{Charset, quote_identifier, quote_literal};
+use towpath_mysql_wire::{Charset, quote_literal};
 
 use super::definition::View;
 use super::foldings::{family, pads};

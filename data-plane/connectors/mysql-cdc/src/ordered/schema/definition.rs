@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use towpath_cdc::hidden::Hiding;
 use towpath_cdc::{CommonSettings, TableId, TextMask};
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::cells::Cell;
 use towpath_copy::conditions::Filter;
 use towpath_copy::messages::{Column, Index, IndexPart, Name, Problem, Secrets, Table, Type, TypeKind};
 use towpath_mysql_ddl::shape::{self, ColumnType, IndexKind, Part, Shape};
 use towpath_mysql_types::{TextCodec, ValueError};
-use towpath_mysql_wire::{TextRow, quote_identifier};
+use towpath_mysql_wire::TextRow;
 
 use super::Reload;
 use super::state::Entry;

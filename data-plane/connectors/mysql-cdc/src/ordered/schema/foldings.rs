@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
 use towpath_connect::Result;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::messages::Folding;
 use towpath_mysql_ddl::shape::charset_of;
-use towpath_mysql_wire::{Connection, Error, quote_identifier};
+use towpath_mysql_wire::{Connection, Error};
 
 use super::server::Scope;
 use super::tables::Tables;

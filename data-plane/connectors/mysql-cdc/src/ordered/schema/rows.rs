@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use towpath_cdc::TableId;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_copy::cells;
 use towpath_copy::conditions::{Filter, Question};
 use towpath_copy::messages::{Layout, Problem};
@@ -12,7 +13,7 @@ use towpath_copy::source::RowChange;
 use towpath_mysql_ddl::shape::{IndexKind, is_same_name};
 use towpath_mysql_types::{TextCodec, ValueError};
 use towpath_mysql_wire::column_type::LONGLONG;
-use towpath_mysql_wire::{Cell, Image, Rows, RowsKind, TableMap, quote_identifier, quote_literal};
+use towpath_mysql_wire::{Cell, Image, Rows, RowsKind, TableMap, quote_literal};
 
 use super::Unreadable;
 use super::cascades::{Cascades, Children, Event, Trigger};

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use towpath_cdc::TableId;
 use towpath_connect::Result;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_mysql_ddl::Session;
 use towpath_mysql_ddl::shape::{Column, Edit, Edited, ForeignKey, Server, Shape, Step, steps};
-use towpath_mysql_wire::{Connection, Error, Flavor, TextRow, quote_identifier};
+use towpath_mysql_wire::{Connection, Error, Flavor, TextRow};
 
 use super::shadows::shadowed;
 use super::state::Flaw;

@@ -9,10 +9,9 @@ use std::fmt;
 use tokio::time::Instant;
 use towpath_cdc::TableId;
 use towpath_connect::Result;
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_mysql_types::TextCodec;
-use towpath_mysql_wire::{
-    Cell, Image, LoggedColumn, Rows, RowsKind, TextRow, quote_identifier, quote_literal,
-};
+use towpath_mysql_wire::{Cell, Image, LoggedColumn, Rows, RowsKind, TextRow, quote_literal};
 
 use super::{ReselectError, Reselected, Reselector, WAIT_LIMIT};
 use crate::server::sql::quoted;

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use towpath_mysql_wire::{Connection, DumpRequest, Error, LogPosition, Start, quote_identifier};
+use towpath_connect::sql::mysql::quote_identifier;
+use towpath_mysql_wire::{Connection, DumpRequest, Error, LogPosition, Start};
 
 use super::{Checker, USER};
 use crate::server::codes::is_denied;

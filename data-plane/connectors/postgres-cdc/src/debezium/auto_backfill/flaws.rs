@@ -1,6 +1,6 @@
 //! Why a table cannot be copied. Each description ends with the fix.
 
-use towpath_postgres_wire::quote_identifier;
+use towpath_connect::sql::postgres::quote_identifier;
 
 use crate::catalog::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
 use crate::server::database::quoted;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use towpath_cdc::requests::Requests;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result};
-use towpath_postgres_wire::{quote_identifier, quote_literal};
+use towpath_postgres_wire::quote_literal;
 
 use super::chunks::Reader;
 use crate::catalog::publication::LACKS_IDENTITY;

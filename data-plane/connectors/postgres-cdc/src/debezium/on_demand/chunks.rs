@@ -9,9 +9,10 @@ use towpath_cdc::requests::{
     Chunk, ChunkBuffer, ChunkReader, ChunkRows, Collection, Cursor, Unreadable, null_in_key, too_many_ties,
 };
 use towpath_cdc::{Column, Layout, Row};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_postgres_types::ListedTable;
-use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_literal};
 
 use crate::debezium::captured::Captured;
 use crate::debezium::row_filters::row_filters;

@@ -4,9 +4,10 @@ use std::collections::HashMap;
 
 use towpath_cdc::snapshot::{Progress, Range, TablePlan, select_tables};
 use towpath_cdc::{Row, TableId};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_postgres_types::ListedTable;
-use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Cell, Tuple, quote_literal};
 
 use crate::debezium::captured::Captured;
 use crate::debezium::row_filters::row_filters;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use towpath_cdc::modes::FailureMode;
 use towpath_cdc::{Column, CommonSettings, Reselect, Table};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Cell, Tuple, quote_literal};
 
 use crate::debezium::captured::Captured;
 use crate::server::database::{Database, LIMIT_UNREAD, LOCK_NOT_AVAILABLE, joined, quoted};

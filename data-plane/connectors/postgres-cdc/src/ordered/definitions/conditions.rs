@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_copy::conditions::{Conditions, Dialect, Operand, OperandType, Probe};
-use towpath_postgres_wire::{quote_identifier, quote_literal};
+use towpath_postgres_wire::quote_literal;
 
 use super::types::{Member, Types};
 use super::{Definition, Flaw, FlawKind, oid_of};

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures::{TryFutureExt, try_join};
 use towpath_connect::Result;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_copy::conditions::Filter;
-use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Tuple, quote_literal};
 
 use super::{Definition, field, grouped, oid_of};
 use crate::catalog::fingerprint::EXCLUDED;

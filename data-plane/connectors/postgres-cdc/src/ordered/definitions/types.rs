@@ -5,10 +5,11 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use futures::try_join;
 use towpath_connect::Result;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_copy::conditions::{Collation, OperandType};
 use towpath_copy::messages::user_type::Kind;
 use towpath_copy::messages::{Column, Composite, Enumeration, Label, Name, Type, TypeKind, UserType};
-use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Tuple, quote_literal};
 
 use super::{field, group, grouped, name_at, numbers, referenced_columns};
 use crate::catalog::survey::{FIRST_USER_OID, Surveyed, oid_array};

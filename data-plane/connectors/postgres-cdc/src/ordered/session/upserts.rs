@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use towpath_connect::Result;
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_copy::conditions::Filter;
 use towpath_copy::source::RowChange;
-use towpath_postgres_wire::{Cell, Lsn, Message, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Cell, Lsn, Message, Tuple, quote_literal};
 
 use crate::ordered::checks::Checks;
 use crate::ordered::definitions::{Definition, field};

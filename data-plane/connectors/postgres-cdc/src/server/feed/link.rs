@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures::try_join;
 use tokio::time::{Instant, sleep};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_wire::{Connection, Error, Lsn, ReplicationReader, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Error, Lsn, ReplicationReader, quote_literal};
 
 use super::status::Status;
 use crate::server::database::{is_true, joined, parsed, prepare_ordered_session};

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use prost::Message;
 use tokio::time::{Instant, sleep};
 use towpath_connect::copy::{CopyReport, CopyReports, LoadState, TableReport, TableState};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::{ErrorKind, OffsetMap, OffsetReader, Result, SourceTask, SourceTaskContext, Value};
 use towpath_copy::cells::{self, Cell, Cells};
 use towpath_copy::messages::entry::Kind;
@@ -16,7 +17,7 @@ use towpath_copy::messages::{
     ScanRequest, Start, Table,
 };
 use towpath_copy::record::{Read, Reader};
-use towpath_postgres_wire::{Lsn, quote_identifier};
+use towpath_postgres_wire::Lsn;
 use towpath_testkit::cdc::POLL;
 
 use crate::support::{DEADLINE, Database, connector};

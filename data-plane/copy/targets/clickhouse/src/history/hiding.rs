@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::messages::Table;
 use towpath_copy::sink::{Place, TargetError};
@@ -18,7 +19,7 @@ use crate::catalog::{Catalog, Columns};
 use crate::client::Client;
 use crate::errors::{ForTable, Result};
 use crate::names::{history_view_name, stem};
-use crate::sql::{identifier, list, literal};
+use crate::sql::{list, literal};
 use crate::state::State;
 use crate::storage::history::{STATUS, field_name, is_kept, prepare_sql, table_name};
 use crate::storage::{LOAD_PREFIX, Storage};
@@ -290,7 +291,7 @@ fn erasures(columns: &Columns, table: &str, fields: &BTreeSet<String>) -> Vec<St
         .names(table)
         .filter(|name| field_name(name).is_some_and(|field| fields.contains(field)));
     let mut replacements: Vec<_> = erased
-        .map(|name| format!("NULL AS {}", identifier(name)))
+        .map(|name| format!("NULL AS {}", quote_identifier(name)))
         .collect();
     if !replacements.is_empty() {
         // A row's hash would confirm a guess of the erased value.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::sink::Place;
 
@@ -9,7 +10,7 @@ use crate::catalog::{Catalog, Columns};
 use crate::client::Client;
 use crate::errors::{RequestError, Result};
 use crate::names::{HISTORY_SUFFIX, history_view_name, stem};
-use crate::sql::{identifier, list, literal};
+use crate::sql::{list, literal};
 use crate::state::State;
 use crate::storage::history::{
     DELETED_AT, STATUS, TABLE_PREFIX, column_name, field_name, is_kept, prepare_sql, table_name,
@@ -50,7 +51,7 @@ pub(crate) async fn check_history(
     let comment = format!(
         "{}{} ({version:08x})",
         comment_prefix(client),
-        identifier(&table_name(storage))
+        quote_identifier(&table_name(storage))
     );
     if names.len() == known
         && catalog
@@ -105,7 +106,7 @@ pub(crate) fn find_hidden_histories(
             .get(&earlier)?
             .keys()
             .filter(|name| own_columns.contains_key(*name));
-        let common = list(common.map(|name| identifier(name)));
+        let common = list(common.map(|name| quote_identifier(name)));
         let [own, earlier] = [own, earlier].map(|name| state.client.table(&name));
         let message = format!(
             "\"{}\" lacks the history of an earlier table with its name, which is in {earlier}",
@@ -150,7 +151,7 @@ pub(crate) async fn drop_history_views(state: &State, catalog: &Catalog) -> Resu
 pub(crate) fn comment_prefix(client: &Client) -> String {
     format!(
         "History kept by Towpath in {}.",
-        identifier(&client.storage_database)
+        quote_identifier(&client.storage_database)
     )
 }
 
@@ -159,13 +160,15 @@ fn deleted_value(field: &Field, columns: &BTreeSet<String>) -> String {
     let own = column_name(field);
     let has_other_type = |name: &&String| **name != own && field_name(name) == Some(&field.name);
     let data_type = literal(&field.data_type.scalar.to_string());
-    let earlier = columns
-        .iter()
-        .filter(has_other_type)
-        .map(|name| format!("accurateCastOrNull(toString({}), {data_type})", identifier(name)));
+    let earlier = columns.iter().filter(has_other_type).map(|name| {
+        format!(
+            "accurateCastOrNull(toString({}), {data_type})",
+            quote_identifier(name)
+        )
+    });
     format!(
         "coalesce({})",
-        list(std::iter::once(identifier(&own)).chain(earlier))
+        list(std::iter::once(quote_identifier(&own)).chain(earlier))
     )
 }
 

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::sink::{Mark, Role};
 
 use crate::catalog::Catalog;
 use crate::client::Client;
 use crate::errors::{RequestError, Result};
-use crate::sql::{identifier, literal};
+use crate::sql::literal;
 use crate::state::{State, session_start_ms};
 use crate::storage::Storage;
 
@@ -203,8 +204,8 @@ fn failure(client: &Client, storage: &Storage, error: &RequestError) -> Finding 
     let fix = if error.is_any(&["ACCESS_DENIED"]) {
         format!(
             "run in ClickHouse: GRANT OPTIMIZE ON {}.* TO {};",
-            identifier(&client.storage_database),
-            identifier(&client.login.user)
+            quote_identifier(&client.storage_database),
+            quote_identifier(&client.login.user)
         )
     } else {
         "fix the cause in ClickHouse, or resync the table".to_owned()

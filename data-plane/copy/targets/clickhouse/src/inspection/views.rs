@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::{Finding, FindingKind, Severity};
 
 use crate::catalog::Catalog;
@@ -12,7 +13,7 @@ use crate::client::Client;
 use crate::errors::{RequestError, Result};
 use crate::names::stem;
 use crate::numbers;
-use crate::sql::{identifier, literal};
+use crate::sql::literal;
 use crate::state::State;
 use crate::storage::{STORAGE_COMMENT, Storage};
 
@@ -107,7 +108,7 @@ async fn query_view(state: &State, storage: &Storage) -> Result<Option<Finding>>
     };
     let user = &client.login.user;
     if definer != *user
-        && definer != identifier(user)
+        && definer != quote_identifier(user)
         && let Some(error) = recreate_view(state, storage).await?
     {
         return Ok(Some(failure(

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_copy::sink::{Place, Role};
 
 use super::{DURABILITY, Field, Storage};
 use crate::client::Client;
-use crate::sql::{identifier, list};
+use crate::sql::list;
 
 pub(crate) const DELETED_AT: &str = "_towpath_deleted_at";
 /// The column that says whether the view shows a row. See [`crate::history::hiding`] and
@@ -29,7 +30,10 @@ pub(crate) fn table_name(storage: &Storage) -> String {
 /// Returns each column of the history table with its value. `values` are those of the fields, in the table `alias`.
 pub(crate) fn outputs(storage: &Storage, values: Vec<String>, alias: &str) -> Vec<(String, String)> {
     let identity = identity(storage, &values, alias);
-    let names = storage.fields.iter().map(|field| identifier(&column_name(field)));
+    let names = storage
+        .fields
+        .iter()
+        .map(|field| quote_identifier(&column_name(field)));
     let mut outputs: Vec<_> = names.zip(values).collect();
     outputs.push(("_id".to_owned(), identity));
     outputs.push((DELETED_AT.to_owned(), "now64(6, 'UTC')".to_owned()));
@@ -76,7 +80,7 @@ pub(crate) fn prepare_sql(client: &Client, storage: &Storage) -> [String; 2] {
     let add = |field: &Field| {
         format!(
             "ADD COLUMN IF NOT EXISTS {} {}",
-            identifier(&column_name(field)),
+            quote_identifier(&column_name(field)),
             field.data_type.scalar.nullable()
         )
     };

@@ -1,6 +1,7 @@
 //! Carries what a user has added to a storage over to its replacement: settings, columns, codecs, indexes, projections,
 //! constraints and TTLs. It compares the two definitions as the server prints them.
 
+use towpath_connect::sql::clickhouse::quote_identifier;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{FaultKind, Place};
@@ -9,7 +10,7 @@ use crate::catalog::Catalog;
 use crate::client::Client;
 use crate::errors::{ForTable, RequestError, Result};
 use crate::layouts::LAYOUTS;
-use crate::sql::{identifier, list, literal};
+use crate::sql::{list, literal};
 use crate::storage::Storage;
 use crate::storage::positions::TTL_START;
 
@@ -168,7 +169,7 @@ fn clause(element: &str, old: &Storage, new: &Storage) -> Option<String> {
 
     let fields = old.fields.iter().map(|field| &field.name).chain(&old.dropped);
     let mut own = fields.map(String::as_str).chain(OWN_COLUMNS);
-    if !own.any(|name| identifier(name) == first) {
+    if !own.any(|name| quote_identifier(name) == first) {
         // An interrupted `ALTER TABLE` of the sink also leaves a column that `old` does not list.
         let is_copied = new
             .fields

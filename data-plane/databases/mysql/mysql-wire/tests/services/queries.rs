@@ -1,6 +1,7 @@
 //! Tests statements on real servers.
 
-use towpath_mysql_wire::{Fetched, Flavor, quote_identifier, quote_literal};
+use towpath_connect::sql::mysql::quote_identifier;
+use towpath_mysql_wire::{Fetched, Flavor, quote_literal};
 
 use crate::server::{Server, run, value};
 

@@ -6,7 +6,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use towpath_connect::ConnectorError;
 use towpath_connect::error::ErrorKind;
-use towpath_postgres_wire::{Cell, Connection, Fetched, quote_identifier, quote_literal};
+use towpath_connect::sql::postgres::quote_identifier;
+use towpath_postgres_wire::{Cell, Connection, Fetched, quote_literal};
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::database::{self, DEADLINE, open, shared, value};

@@ -8,10 +8,11 @@ use towpath_cdc::verify::{
     unique_index,
 };
 use towpath_cdc::{Column, Table, TableId};
+use towpath_connect::sql::mysql::quote_identifier;
 use towpath_connect::verify::RowKey;
 use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
 use towpath_mysql_ddl::Options;
-use towpath_mysql_wire::{Connection, TextRow, quote_identifier};
+use towpath_mysql_wire::{Connection, TextRow};
 
 use super::{ReadError, Reader, begin, query_chunk};
 use crate::debezium::captured::Captured;

@@ -10,10 +10,11 @@ use towpath_cdc::verify::{
     unique_index,
 };
 use towpath_cdc::{Column, Table};
+use towpath_connect::sql::postgres::quote_identifier;
 use towpath_connect::verify::RowKey;
 use towpath_connect::{Result, SchemaRef, Value};
 use towpath_postgres_types::ListedTable;
-use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Cell, Tuple, quote_literal};
 
 use super::Reader;
 use crate::server::database::{Database, joined, parsed};
