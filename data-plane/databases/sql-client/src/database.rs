@@ -1,7 +1,8 @@
 //! The supported databases and their SQL dialect differences.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
+use towpath_connect::sql::{mysql, postgres};
 use towpath_java_time::moment::{Moment, SECONDS_PER_DAY};
 
 /// A family of databases that share a protocol and a dialect.
@@ -42,23 +43,16 @@ impl Database {
 
     /// Quotes an identifier, doubling any quote characters in it.
     pub fn quoted(self, name: &str) -> String {
-        let quote = self.quote();
-        let mut out = String::with_capacity(name.len() + 2);
-        out.push(quote);
-        for c in name.chars() {
-            if c == quote {
-                out.push(quote);
-            }
-            out.push(c);
+        match self {
+            Self::MySql | Self::Sqlite => mysql::quote_identifier(name),
+            Self::Postgres => postgres::quote_identifier(name),
         }
-        out.push(quote);
-        out
     }
 
     /// Formats text as a literal that does not depend on the session's escaping rules.
     pub fn literal(self, text: &str) -> String {
         match self {
-            Self::MySql => format!("_utf8mb4 x'{}'", hex(text.as_bytes())),
+            Self::MySql => format!("_utf8mb4 x'{}'", hex::encode(text)),
             Self::Postgres => format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''")),
             Self::Sqlite => format!("'{}'", text.replace('\'', "''")),
         }
@@ -97,12 +91,4 @@ impl fmt::Display for Database {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
-}
-
-pub fn hex(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        write!(out, "{byte:02x}").ok();
-    }
-    out
 }

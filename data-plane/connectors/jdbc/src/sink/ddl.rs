@@ -167,9 +167,9 @@ impl<'s> Ddl<'s> {
         Some(match &cell {
             Cell::Null => return None,
             Cell::Bytes(bytes) => match self.database {
-                Database::Postgres => format!("decode('{}', 'hex')", text::hex(bytes)),
-                Database::MySql => format!("(x'{}')", text::hex(bytes)),
-                Database::Sqlite => format!("x'{}'", text::hex(bytes)),
+                Database::Postgres => format!("decode('{}', 'hex')", hex::encode(bytes)),
+                Database::MySql => format!("(x'{}')", hex::encode(bytes)),
+                Database::Sqlite => format!("x'{}'", hex::encode(bytes)),
             },
             Cell::Array(_) => quoted(&text::format_cell(&cell)?),
             Cell::Boolean(value) if is_postgres => value.to_string().to_uppercase(),
@@ -183,7 +183,10 @@ impl<'s> Ddl<'s> {
             // MySQL accepts defaults for long text only in parentheses. Text with a backslash is written in hex,
             // because `sql_mode` decides whether a backslash is an escape.
             Cell::Text(text) if self.database == Database::MySql && text.contains('\\') => {
-                format!("(CONVERT(UNHEX('{}') USING utf8mb4))", text::hex(text.as_bytes()))
+                format!(
+                    "(CONVERT(UNHEX('{}') USING utf8mb4))",
+                    hex::encode(text.as_bytes())
+                )
             }
             Cell::Text(text) if self.database == Database::MySql => format!("({})", quoted(text)),
             Cell::Text(text) => quoted(text),

@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 
 use towpath_connect::Decimal;
 use towpath_java_time::moment::{Moment, SECONDS_PER_DAY, Wall};
-pub(crate) use towpath_sql_client::database::hex;
 
 use super::cell::Cell;
 
@@ -151,7 +150,7 @@ pub(crate) fn format_cell(cell: &Cell) -> Option<String> {
         Cell::Float64(number) => number.to_string(),
         Cell::Decimal(number) => decimal(number),
         Cell::Text(text) => text.to_string(),
-        Cell::Bytes(bytes) => format!("\\x{}", hex(bytes)),
+        Cell::Bytes(bytes) => format!("\\x{}", hex::encode(bytes)),
         Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => return format_time(cell),
         Cell::Array(cells) => array(cells),
     })

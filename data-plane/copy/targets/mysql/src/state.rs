@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use towpath_connect::{ConnectorError, TopicPartition};
 use towpath_copy::sink::{Checkpoint, Mark, Role, Stored};
-use towpath_sql_client::database::hex;
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::Result;
 use towpath_sql_target::names::joined;
@@ -62,7 +61,7 @@ pub(crate) async fn reset(
         let values = format!(
             "token = {}, next_offset = NULL, state = x'{}'",
             !stored.token,
-            hex(&state)
+            hex::encode(&state)
         );
         let sql = stream_update_sql(link.names(), stored.token, &values);
         is_reset = link.run(&sql).await.map_err(target_error)? == 1;
@@ -143,7 +142,7 @@ pub(super) fn checkpoint_statements(names: &Names, checkpoint: &Checkpoint) -> V
     for table in &checkpoint.tables {
         let texts = [table.name.name.as_str(), table.status.as_str(), &table.reason];
         let texts = joined(texts.map(literal), ", ");
-        let state = hex(&table.state);
+        let state = hex::encode(&table.state);
         let row = format!("('table', {}, {texts}, x'{state}')", table.number);
         match statements.last_mut() {
             Some(sql) if sql.len() + row.len() < STATEMENT_BYTES => sql.extend([",", &row]),
@@ -158,7 +157,7 @@ pub(super) fn checkpoint_statements(names: &Names, checkpoint: &Checkpoint) -> V
             "DELETE FROM {own} WHERE kind IN ('table', 'seen') AND number = {number}"
         ));
     }
-    if let Some(foldings) = checkpoint.foldings.as_deref().map(hex) {
+    if let Some(foldings) = checkpoint.foldings.as_deref().map(hex::encode) {
         statements.push(format!(
             "REPLACE INTO {own} (kind, state) VALUES ('foldings', x'{foldings}')"
         ));
@@ -174,7 +173,7 @@ pub(super) fn checkpoint_values(checkpoint: &Checkpoint, token: i64) -> String {
         token,
         checkpoint.offset,
         checkpoint.position,
-        hex(&checkpoint.stream),
+        hex::encode(&checkpoint.stream),
         checkpoint.time.clamp(0, MAX_TIME)
     )
 }

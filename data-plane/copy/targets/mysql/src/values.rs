@@ -3,7 +3,6 @@
 use towpath_copy::cells::Cell;
 use towpath_copy::messages::{Column, Table};
 use towpath_copy::translation::{from_hex, to_hex};
-use towpath_sql_client::database::hex;
 use towpath_sql_client::mysql::results::TextRow;
 use towpath_sql_target::columns::base_type;
 use towpath_sql_target::names::joined;
@@ -65,8 +64,10 @@ impl<'a> Field<'a> {
     /// Returns `value` as a column default. A literal avoids a table rewrite, but `TEXT` and `BLOB` need an expression.
     pub(super) fn default(&self, value: &[u8]) -> String {
         let text = match self.form {
-            Form::Binary | Form::Opaque => format!("x'{}'", hex(from_hex(value).as_deref().unwrap_or(value))),
-            Form::Text | Form::Json => format!("_utf8mb4 x'{}'", hex(value)),
+            Form::Binary | Form::Opaque => {
+                format!("x'{}'", hex::encode(from_hex(value).as_deref().unwrap_or(value)))
+            }
+            Form::Text | Form::Json => format!("_utf8mb4 x'{}'", hex::encode(value)),
             Form::Enum | Form::Number | Form::Float | Form::Double | Form::Instant | Form::Parsed => {
                 return String::from_utf8_lossy(&Sql::default().value(self, Cell::Value(value)).0)
                     .into_owned();
@@ -74,7 +75,7 @@ impl<'a> Field<'a> {
         };
         match (base_type(self.column), self.form) {
             ("char" | "varchar" | "binary" | "varbinary", _) => text,
-            (_, Form::Text | Form::Json) => format!("(CONVERT(x'{}' USING utf8mb4))", hex(value)),
+            (_, Form::Text | Form::Json) => format!("(CONVERT(x'{}' USING utf8mb4))", hex::encode(value)),
             _ => format!("({text})"),
         }
     }

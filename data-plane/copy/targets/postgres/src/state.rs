@@ -7,7 +7,6 @@ use bytes::Bytes;
 use futures::try_join;
 use towpath_connect::{ConnectorError, TopicPartition};
 use towpath_copy::sink::{Checkpoint, Stored};
-use towpath_sql_client::database::hex;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::locks::is_timeout;
 use towpath_sql_target::names::joined;
@@ -275,7 +274,7 @@ pub(crate) async fn reset(
 }
 
 fn bytea(bytes: &[u8]) -> String {
-    format!("'\\x{}'", hex(bytes))
+    format!("'\\x{}'", hex::encode(bytes))
 }
 
 /// Returns the statements that store a checkpoint, each with a semicolon.

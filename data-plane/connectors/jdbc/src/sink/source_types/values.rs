@@ -13,7 +13,7 @@ use crate::sink::cell::{Cell, Kind};
 use crate::sink::layout::Field;
 use crate::sink::reading::{Clocks, FieldType, Reading};
 use crate::sink::store::TableColumn;
-use crate::sink::text::{self, postgres_text};
+use crate::sink::text::postgres_text;
 
 /// The notation in which a value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,10 +107,9 @@ impl Form {
             (Self::Spatial, _) => {
                 spatial(value).map(|(srid, wkb)| Cell::Bytes([&srid.to_le_bytes(), wkb].concat().into()))
             }
-            (Self::PostGis, _) => {
-                spatial(value).map(|(srid, wkb)| Cell::Text(format!("SRID={srid};{}", text::hex(wkb)).into()))
-            }
-            (Self::Geography, _) => spatial(value).map(|(_, wkb)| Cell::Text(text::hex(wkb).into())),
+            (Self::PostGis, _) => spatial(value)
+                .map(|(srid, wkb)| Cell::Text(format!("SRID={srid};{}", hex::encode(wkb)).into())),
+            (Self::Geography, _) => spatial(value).map(|(_, wkb)| Cell::Text(hex::encode(wkb).into())),
             (Self::Point, _) => point(value),
             (Self::Vector, Value::Array(numbers)) => vector(numbers),
             (Self::BitNumber, Value::Bytes(bytes)) if bytes.len() <= 8 => {

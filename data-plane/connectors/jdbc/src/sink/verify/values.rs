@@ -136,7 +136,7 @@ pub(super) fn key_text(value: &Value) -> Option<String> {
         Value::Float32(number) => number.to_string(),
         Value::Float64(number) => number.to_string(),
         Value::Boolean(value) => value.to_string(),
-        Value::Bytes(bytes) => format!("\\x{}", text::hex(bytes)),
+        Value::Bytes(bytes) => format!("\\x{}", hex::encode(bytes)),
         _ => return None,
     })
 }
