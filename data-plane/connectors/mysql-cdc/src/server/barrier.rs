@@ -9,12 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep_until};
 use towpath_connect::{ConnectorError, Result};
+use towpath_connector_kit::{Backoff, Jitter};
 use towpath_mysql_wire::{Connection, Flavor, LogPosition, TextRow, quote_literal};
 
 use super::database::Database;
 use super::position::compare;
 
-const MAX_PAUSE: Duration = Duration::from_millis(50);
+const POLL_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(1), Duration::from_millis(50)).with_jitter(Jitter::None);
 /// The number of binlog events that one query lists.
 const LISTED_EVENTS: usize = 1000;
 
@@ -26,7 +28,7 @@ pub(crate) struct Barrier {
     counted_to: u64,
     /// The XA transactions that are awaited. `None` until all commits are visible.
     prepared: Option<Vec<Bytes>>,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Barrier {
@@ -36,7 +38,7 @@ impl Barrier {
             counted_to: end.position,
             later: 0,
             prepared: None,
-            pause: Duration::from_millis(1),
+            backoff: POLL_BACKOFF,
             end,
         })
     }
@@ -47,8 +49,7 @@ impl Barrier {
             if Instant::now() >= deadline {
                 return Ok(false);
             }
-            sleep_until(deadline.min(Instant::now() + self.pause)).await;
-            self.pause = MAX_PAUSE.min(self.pause * 2);
+            sleep_until(deadline.min(Instant::now() + self.backoff.next_wait())).await;
         }
         Ok(true)
     }
