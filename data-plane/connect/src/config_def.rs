@@ -17,6 +17,9 @@ pub use warning::{ConfigWarning, UnsupportedKey, WarningCheck};
 use crate::config::ConfigMap;
 use crate::error::{ConnectorError, Result};
 
+/// Selects keys by name, for [`ConfigDef::read_as_null`].
+pub type KeyFilter = fn(&str) -> bool;
+
 /// An ordered set of key definitions.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigDef {
@@ -26,6 +29,7 @@ pub struct ConfigDef {
     claims: Option<ClaimCheck>,
     claim_probe: Option<ClaimProbe>,
     open_prefixes: Vec<String>,
+    null_keys: Option<KeyFilter>,
 }
 
 impl ConfigDef {
@@ -38,6 +42,7 @@ impl ConfigDef {
             claims: None,
             claim_probe: None,
             open_prefixes: Vec::new(),
+            null_keys: None,
         }
     }
 
@@ -108,6 +113,18 @@ impl ConfigDef {
         self.open_prefixes.iter().any(|prefix| name.starts_with(prefix))
     }
 
+    /// Declares undefined keys that the plugin reads all the same, because it shares code with a class that defines
+    /// them. They read as null. Reading any other undefined key panics in a debug build, the only one that calls `keys`.
+    pub fn read_as_null(mut self, keys: KeyFilter) -> Self {
+        self.null_keys = Some(keys);
+        self
+    }
+
+    /// Returns the function that [`Self::read_as_null`] has set.
+    pub fn null_keys(&self) -> Option<KeyFilter> {
+        self.null_keys
+    }
+
     /// The keys that are declared as unsupported.
     pub fn unsupported_keys(&self) -> &[UnsupportedKey] {
         &self.unsupported
@@ -165,6 +182,7 @@ impl ConfigDef {
         }
         Ok(ParsedConfig::new(
             results.into_iter().map(|result| (result.name, result.value)),
+            self.null_keys,
         ))
     }
 }

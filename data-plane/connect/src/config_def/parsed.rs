@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::KeyFilter;
 use crate::config::Password;
 
 /// A parsed value.
@@ -47,22 +48,35 @@ impl ConfigValue {
 
 /// The values of all defined keys, with defaults applied.
 ///
-/// The getters return a zero value (`""`, 0, false or an empty list) if the key is null or is not defined with that
-/// type. Missing required keys have already been rejected by parsing.
+/// The getters return a zero value (`""`, 0, false or an empty list) if the key is null or has another type. Missing
+/// required keys have already been rejected by parsing.
+///
+/// # Panics
+/// In a debug build, a getter panics if the key is neither defined nor declared with
+/// [`read_as_null`](super::ConfigDef::read_as_null), so that tests find a misspelt key. A release build reads it as null.
 #[derive(Clone, Debug, Default)]
 pub struct ParsedConfig {
     values: HashMap<String, ConfigValue>,
+    null_keys: Option<KeyFilter>,
 }
 
 impl ParsedConfig {
-    pub(super) fn new(values: impl Iterator<Item = (String, ConfigValue)>) -> Self {
+    pub(super) fn new(
+        values: impl Iterator<Item = (String, ConfigValue)>,
+        null_keys: Option<KeyFilter>,
+    ) -> Self {
         Self {
             values: values.collect(),
+            null_keys,
         }
     }
 
     /// The value of a key.
     pub fn value(&self, key: &str) -> &ConfigValue {
+        debug_assert!(
+            self.values.contains_key(key) || self.null_keys.is_some_and(|has| has(key)),
+            "the plugin reads the key `{key}`, but does not define it"
+        );
         self.values.get(key).unwrap_or(&ConfigValue::Null)
     }
 

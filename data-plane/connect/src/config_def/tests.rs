@@ -314,7 +314,8 @@ fn getters_return_the_parsed_value_or_a_zero_value() {
         .define(ConfigKey::short("s"))
         .define(ConfigKey::double("d"))
         .define(ConfigKey::boolean("b"))
-        .define(ConfigKey::string("t").default_null());
+        .define(ConfigKey::string("t").default_null())
+        .read_as_null(|key| key == "zz");
     let config = [("i", "-3"), ("s", "4"), ("d", "1.5"), ("b", "true")]
         .into_iter()
         .collect();
@@ -327,6 +328,16 @@ fn getters_return_the_parsed_value_or_a_zero_value() {
     assert_eq!((parsed.double("d"), parsed.boolean("b")), (1.5, true));
     assert_eq!((parsed.optional_string("t"), parsed.string("t")), (None, ""));
     assert_eq!((parsed.long("zz"), parsed.list("zz").len()), (0, 0));
+}
+
+#[test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "reads the key `batch.sise`")]
+fn reading_an_undefined_key_panics_in_a_debug_build() {
+    let def = ConfigDef::new()
+        .define(ConfigKey::int("batch.size").default("1"))
+        .read_as_null(|key| key == "other");
+    def.parse(&ConfigMap::new()).unwrap().long("batch.sise");
 }
 
 #[test]

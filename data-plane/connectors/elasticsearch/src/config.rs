@@ -171,10 +171,19 @@ fn with_class_defaults(config: &ConfigMap) -> ConfigMap {
 }
 
 pub(crate) fn definition(flavour: Flavour) -> ConfigDef {
-    match flavour {
+    let definition = match flavour {
         Flavour::Confluent => keys::confluent(),
         Flavour::OpenSearch => keys::opensearch(),
-    }
+    };
+    definition.read_as_null(is_key_of_any_class)
+}
+
+/// Whether any class defines the key. The classes share the code that reads their settings.
+fn is_key_of_any_class(key: &str) -> bool {
+    let flavours = [Flavour::Confluent, Flavour::OpenSearch];
+    flavours
+        .into_iter()
+        .any(|flavour| definition(flavour).key(key).is_some())
 }
 
 /// Validates each key, both individually and against the other keys.

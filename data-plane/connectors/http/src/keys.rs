@@ -48,9 +48,19 @@ impl ConnectorClass for Flavour {
             Self::Aiven => [aiven_requests(), aiven_login()].concat(),
         };
         let groups = [vec![url], own, delivery(self), connection(self)];
-        let def = ConfigDef::new().define_all(groups.concat());
+        let def = ConfigDef::new()
+            .define_all(groups.concat())
+            .read_as_null(is_key_of_any_class);
         crate::unsupported::declare(def, self)
     }
+}
+
+/// Whether any class defines the key. The classes share the code that reads their settings.
+fn is_key_of_any_class(key: &str) -> bool {
+    let flavours = [Flavour::Confluent, Flavour::Aiven];
+    flavours
+        .into_iter()
+        .any(|flavour| flavour.keys().key(key).is_some())
 }
 
 /// A [`choice`] whose values a UI suggests.

@@ -65,7 +65,10 @@ impl ConnectorClass for Flavour {
             }
         }
 
-        let definition = ConfigDef::new().define_all(keys);
+        // The shared reader of TLS settings also asks for a key store, which no class has.
+        let definition = ConfigDef::new()
+            .define_all(keys)
+            .read_as_null(|key| key.starts_with("ssl.") || is_key_of_any_class(key));
         self.credentials_providers()
             .into_iter()
             .fold(definition, ConfigDef::unsupported)
@@ -75,6 +78,14 @@ impl ConnectorClass for Flavour {
     fn aliases(self) -> &'static [(&'static str, &'static str)] {
         self.pick(&[], AIVEN_ALIASES)
     }
+}
+
+/// Whether any class defines the key. The classes share the code that reads their settings.
+fn is_key_of_any_class(key: &str) -> bool {
+    let flavours = [Flavour::S3, Flavour::Gcs, Flavour::Azure, Flavour::Aiven];
+    flavours
+        .into_iter()
+        .any(|flavour| flavour.keys().key(key).is_some())
 }
 
 impl Flavour {

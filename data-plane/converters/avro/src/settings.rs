@@ -90,6 +90,8 @@ pub(crate) fn define(def: ConfigDef) -> ConfigDef {
             .low()
             .doc("Whether a union of one type is read as that type."),
     ])
+    // Only `define_serde` adds it.
+    .read_as_null(|key| key == TRAILING_DATA)
 }
 
 /// Adds the keys of Confluent's serializer and deserializer.

@@ -56,7 +56,8 @@ impl Settings {
     /// # Errors
     /// `Config` listing every problem.
     pub(crate) fn without_registry(config: &ConfigMap) -> Result<Self> {
-        Ok(Self::new(&own_keys(ConfigDef::new()).parse(config)?, config))
+        let def = own_keys(ConfigDef::new()).read_as_null(|key| config_def().key(key).is_some());
+        Ok(Self::new(&def.parse(config)?, config))
     }
 
     pub(crate) fn new(parsed: &ParsedConfig, config: &ConfigMap) -> Self {

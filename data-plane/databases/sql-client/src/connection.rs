@@ -136,6 +136,8 @@ pub fn connection(parsed: &ParsedConfig, config: &ConfigMap) -> Option<Connectio
 #[cfg(test)]
 pub(crate) fn from_url(url: &str) -> Connection {
     let config = [(keys::URL, url)].into_iter().collect();
-    let definition = towpath_connect::ConfigDef::new().define(keys::url());
+    let definition = towpath_connect::ConfigDef::new()
+        .define(keys::url())
+        .read_as_null(keys::is_connection_key);
     connection(&definition.parse(&config).unwrap(), &config).unwrap()
 }

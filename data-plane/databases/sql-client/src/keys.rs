@@ -52,6 +52,21 @@ impl Titled for ConfigKey {
     }
 }
 
+/// Whether this crate reads the key. A class need not define all of them.
+pub fn is_connection_key(key: &str) -> bool {
+    [
+        URL,
+        USER,
+        PASSWORD,
+        CREDENTIALS_PROVIDER,
+        DIALECT,
+        ISOLATION,
+        ATTEMPTS,
+        BACKOFF,
+    ]
+    .contains(&key)
+}
+
 /// The connection keys that Confluent's and Aiven's sinks both have.
 pub fn sink_keys() -> Vec<ConfigKey> {
     [vec![url()], user(), vec![dialect_name()], retry_keys()].concat()

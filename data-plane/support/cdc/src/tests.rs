@@ -27,6 +27,17 @@ struct Class;
 impl ConnectorClass for Class {
     fn keys(self) -> ConfigDef {
         crate::keys::define(ConfigDef::new(), crate::keys::Defaults::POSTGRES)
+            // Each connector defines these itself.
+            .read_as_null(|key| {
+                matches!(
+                    key,
+                    "database.query.timeout.ms"
+                        | "database.include.list"
+                        | "database.exclude.list"
+                        | "schema.include.list"
+                        | "schema.exclude.list"
+                )
+            })
     }
 }
 

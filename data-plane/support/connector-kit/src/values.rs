@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use towpath_connect::config_def::{ConfigValue, KeyResult};
+use towpath_connect::config_def::{ConfigValue, KeyFilter, KeyResult};
 use towpath_connect::{ConfigDef, ConfigMap, Result};
 
 /// One of the Java classes that a connector implements.
@@ -18,8 +18,11 @@ pub trait ConnectorClass: Copy {
     }
 }
 
-/// The typed values of a configuration. A key that is null, or that this [`ConnectorClass`] does not define, reads as
-/// empty, zero or false.
+/// The typed values of a configuration. A key that is null, or that only another class defines, reads as empty, zero or
+/// false.
+///
+/// # Panics
+/// In a debug build, a getter panics if the key is neither defined nor declared with [`ConfigDef::read_as_null`].
 #[derive(Debug)]
 pub struct Values<'a, F> {
     /// The connector class whose keys and defaults apply.
@@ -28,6 +31,7 @@ pub struct Values<'a, F> {
     pub given: &'a ConfigMap,
     /// Each key's value, and whether it has been read.
     entries: HashMap<String, (ConfigValue, Cell<bool>)>,
+    null_keys: Option<KeyFilter>,
 }
 
 impl<'a, F: ConnectorClass> Values<'a, F> {
@@ -43,11 +47,8 @@ impl<'a, F: ConnectorClass> Values<'a, F> {
         let definition = flavour.keys();
         let parsed = definition.parse(&resolved)?;
         let keys = definition.keys().iter();
-        Ok(Self::new(
-            flavour,
-            given,
-            keys.map(|key| (&key.name, parsed.value(&key.name))),
-        ))
+        let values = keys.map(|key| (&key.name, parsed.value(&key.name)));
+        Ok(Self::new(flavour, given, values).with_null_keys_of(&definition))
     }
 }
 
@@ -61,6 +62,13 @@ impl<'a, F> Values<'a, F> {
         )
     }
 
+    /// Allows reading the keys that `definition` declares with [`ConfigDef::read_as_null`].
+    #[must_use]
+    pub fn with_null_keys_of(mut self, definition: &ConfigDef) -> Self {
+        self.null_keys = definition.null_keys();
+        self
+    }
+
     fn new<'v>(
         flavour: F,
         given: &'a ConfigMap,
@@ -71,10 +79,15 @@ impl<'a, F> Values<'a, F> {
             flavour,
             given,
             entries: entries.collect(),
+            null_keys: None,
         }
     }
 
     fn read(&self, key: &str) -> Option<&ConfigValue> {
+        debug_assert!(
+            self.entries.contains_key(key) || self.null_keys.is_some_and(|has| has(key)),
+            "the connector reads the key `{key}`, but none of its classes defines it"
+        );
         let (value, was_read) = self.entries.get(key)?;
         was_read.set(true);
         Some(value)
@@ -153,5 +166,36 @@ impl<'a, F> Values<'a, F> {
             Some(ConfigValue::List(items)) => items,
             _ => &[],
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_connect::ConfigKey;
+
+    use super::*;
+
+    #[derive(Clone, Copy)]
+    struct Class;
+
+    impl ConnectorClass for Class {
+        fn keys(self) -> ConfigDef {
+            let definition = ConfigDef::new().define(ConfigKey::boolean("own").default("true"));
+            definition.read_as_null(|key| key == "other")
+        }
+    }
+
+    #[test]
+    fn key_of_another_class_reads_as_null_even_if_it_is_set() {
+        let config = ConfigMap::from_iter([("other", "true")]);
+        let values = Values::parse(Class, &config).unwrap();
+        assert!(values.flag("own") && !values.flag("other"));
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "reads the key `onw`")]
+    fn reading_an_undefined_key_panics_in_a_debug_build() {
+        Values::parse(Class, &ConfigMap::new()).unwrap().flag("onw");
     }
 }

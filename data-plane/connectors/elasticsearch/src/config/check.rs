@@ -12,7 +12,8 @@ pub(super) type Values<'a> = towpath_connector_kit::Values<'a, Flavour>;
 
 /// Adds cross-key validation errors to the results of the keys involved.
 pub(crate) fn add_problems(flavour: Flavour, config: &ConfigMap, results: &mut [KeyResult]) {
-    let values = Values::from_results(flavour, config, results);
+    let values =
+        Values::from_results(flavour, config, results).with_null_keys_of(&super::definition(flavour));
     SettingError::add_to_results(problems(flavour, &super::topics(config), &values), results);
 }
 

@@ -6,7 +6,7 @@ use towpath_database::postgres::options as pgjdbc;
 use towpath_java_time::zone::{UTC, Zone};
 use towpath_sql_client::connection::{self, Connection};
 use towpath_sql_client::database::Database;
-use towpath_sql_client::keys::{CONNECTION_PREFIX, PASSWORD, URL};
+use towpath_sql_client::keys::{CONNECTION_PREFIX, PASSWORD, URL, is_connection_key};
 
 use super::sqlite;
 use crate::keys::TIMEZONE;
@@ -38,6 +38,7 @@ pub(crate) fn connection(config: &ConfigMap) -> Option<Connection> {
     let parsed = ConfigDef::new()
         .define(ConfigKey::string(URL))
         .define(ConfigKey::password(PASSWORD).default_null())
+        .read_as_null(is_connection_key)
         .parse(config)
         .ok()?;
     connection::connection(&parsed, config)

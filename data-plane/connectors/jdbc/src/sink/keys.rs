@@ -7,7 +7,9 @@ use towpath_connect::config_def::{ConfigKey, ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, NullDefaults, Width};
 use towpath_connector_kit::change_events::UNCHANGED;
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, text};
-use towpath_sql_client::keys::{CONNECTION_PREFIX, OFFSETS_TABLE, Titled, credentials_provider, sink_keys};
+use towpath_sql_client::keys::{
+    CONNECTION_PREFIX, OFFSETS_TABLE, Titled, credentials_provider, is_connection_key, sink_keys,
+};
 
 use crate::keys::{
     AIVEN_QUOTE, CALENDAR, CALENDARS, Flavour, QUOTE, TABLE_TYPES, TIMEZONE, in_group, timezone, words,
@@ -62,12 +64,22 @@ pub(crate) fn sink_definition(flavour: Flavour) -> ConfigDef {
         in_group("Retries", retries()),
         in_group("Ordered Copies", towpath_sql_target::settings::keys()),
     ];
-    let empty = ConfigDef::new().pass_through(CONNECTION_PREFIX);
+    let empty = ConfigDef::new()
+        .pass_through(CONNECTION_PREFIX)
+        .read_as_null(|key| is_connection_key(key) || is_key_of_any_class(key));
     let empty = empty.warn_with(match flavour {
         Flavour::Confluent => |config| unused_keys(Flavour::Confluent, config),
         Flavour::Aiven => |config| unused_keys(Flavour::Aiven, config),
     });
     unsupported::declare(empty.define_all(groups.concat()), flavour)
+}
+
+/// Whether any class defines the key. The classes share the code that reads their settings.
+fn is_key_of_any_class(key: &str) -> bool {
+    let flavours = [Flavour::Confluent, Flavour::Aiven];
+    flavours
+        .into_iter()
+        .any(|flavour| sink_definition(flavour).key(key).is_some())
 }
 
 fn connection(flavour: Flavour) -> Vec<ConfigKey> {

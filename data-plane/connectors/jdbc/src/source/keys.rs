@@ -97,8 +97,18 @@ pub(crate) fn definition(flavour: Flavour) -> ConfigDef {
         mode::keys(flavour),
         connector::keys(flavour),
     ];
-    let empty = ConfigDef::new().pass_through(CONNECTION_PREFIX);
+    let empty = ConfigDef::new()
+        .pass_through(CONNECTION_PREFIX)
+        .read_as_null(is_key_of_any_class);
     declare_unsupported(empty.define_all(groups.concat()), flavour)
+}
+
+/// Whether any class defines the key. The classes share the code that reads their settings.
+fn is_key_of_any_class(key: &str) -> bool {
+    let flavours = [Flavour::Confluent, Flavour::Aiven];
+    flavours
+        .into_iter()
+        .any(|flavour| definition(flavour).key(key).is_some())
 }
 
 fn declare_unsupported(definition: ConfigDef, flavour: Flavour) -> ConfigDef {

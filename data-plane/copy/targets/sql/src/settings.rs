@@ -61,6 +61,7 @@ pub(crate) fn definition() -> ConfigDef {
         .define(keys::credentials_provider())
         .define(text(OFFSETS_TABLE, ""))
         .define_all(keys())
+        .read_as_null(keys::is_connection_key)
 }
 
 /// The `copy.*` keys.

@@ -24,6 +24,12 @@ impl ConnectorClass for Class {
             ConfigDef::new(),
             towpath_cdc::keys::Defaults::MYSQL,
         ))
+        .read_as_null(|key| {
+            matches!(
+                key,
+                "database.include.list" | "database.exclude.list" | "snapshot.locking.mode"
+            )
+        })
     }
 }
 
