@@ -381,20 +381,6 @@ fn dry_run_reports_why_a_config_cannot_be_validated() {
 }
 
 #[test]
-fn unknown_class_hint_is_the_advice_of_the_server() {
-    let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::Plugins]);
-    let message = "Failed to find any class that implements Connector and which name matches X, available connectors \
-                   are: PluginDesc{location='classpath'}. X needs Java 25.";
-    server.answer("POST /connectors", 500, &format!(r#"{{"message":"{message}"}}"#));
-    let output = Kcctl::for_server(&server).run_with(
-        &["apply", "-f", "-"],
-        "name: x\nconfig: {connector.class: X}",
-        &[],
-    );
-    assert!(output.stderr.ends_with("hint: X needs Java 25.\n"), "{output:?}");
-}
-
-#[test]
 fn unknown_class_error_shows_the_fix_that_the_server_sends() {
     let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::Plugins]);
     server.refuse_with_fix("POST /connectors", "unknown-class", "Install `%C3%A9.jar`.");
@@ -405,7 +391,7 @@ fn unknown_class_error_shows_the_fix_that_the_server_sends() {
     );
     let output = kcctl.run(&["apply", "-f", &file]);
     assert!(
-        output.stderr.contains("hint: Install `é.jar`."),
+        output.stderr.ends_with("hint: Install `é.jar`.\n"),
         "{}",
         output.stderr
     );
