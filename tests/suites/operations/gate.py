@@ -4,7 +4,7 @@ import re
 import secrets
 from collections.abc import Callable
 
-from tests.harness.checks import CheckError, eventually, expect
+from tests.harness.checks import CheckError, eventually, eventually_equal, expect
 from tests.harness.json_http import HttpError
 
 from .definitions import added_settings
@@ -31,11 +31,10 @@ class Gate:
         """Call it while all programs are old."""
         self._group.put(STORED, self._config)
 
-    def _expect_rejection(self, name: str, config: dict[str, str], key: str) -> str:
-        """Returns the response, which must name the key and exactly the old programs."""
-        group = self._group
+    def _check_rejection(self, name: str, config: dict[str, str], key: str) -> list[str]:
+        """Sends a request that must be rejected for `key`. Returns the programs that the response names."""
         try:
-            group.put(name, config)
+            self._group.put(name, config)
         except HttpError as error:
             response = str(error)
             expect(f"the status of {response}", error.status, 400)
@@ -43,14 +42,23 @@ class Gate:
             raise CheckError(f"`{key}` of {config['connector.class']} is accepted during the upgrade")
 
         expect(f"whether `{key}` is named in {response}", key in response, True)
-        named = [each for each in group.programs if re.search(name_pattern(each), response)]
-        expect(f"the programs that are named in {response}", named, group.running(self._releases.old))
-        return response
+        return [each for each in self._group.programs if re.search(name_pattern(each), response)]
+
+    def _expect_rejection(self, name: str, config: dict[str, str], key: str) -> None:
+        named = self._check_rejection(name, config, key)
+        old = self._group.running(self._releases.old)
+        expect(f"the programs that the rejection of `{key}` names", named, old)
 
     def check_closed(self) -> None:
         """Call it while the leader is new, and some program is old."""
         group = self._group
-        self._expect_rejection(PROBE, self._config, NEW_KEY)
+        self._check_rejection(PROBE, self._config, NEW_KEY)
+        # The leader polls the nodes, so it still names one that has only just been upgraded.
+        eventually_equal(
+            "the programs that a rejection names",
+            lambda: self._check_rejection(PROBE, self._config, NEW_KEY),
+            group.running(self._releases.old),
+        )
         self._expect_rejection(STORED, self._config | {NEW_KEY: "2000"}, NEW_KEY)
 
         # The stored setting does not prevent other changes.
