@@ -12,10 +12,6 @@ lint:
     - RPC_REQUEST_RESPONSE_UNIQUE
     - RPC_REQUEST_STANDARD_NAME
     - RPC_RESPONSE_STANDARD_NAME
-  ignore_only:
-    # Code generated from this file must keep the names of the messages that moved to the public files.
-    IMPORT_NO_PUBLIC:
-      - towpath/v1/sessions.proto
 breaking:
   # PACKAGE allows a message to move between files, but not to change its name, fields or wire format.
   use:

@@ -72,9 +72,4 @@ async fn the_examples_of_the_grpc_guide_run_with_tls_and_a_token() {
     shell
         .run("ls java/io/towpath/v1/{ConnectorsGrpc,SourceOffset}.java")
         .unwrap();
-    // Clients of earlier releases take these messages from the file that used to define them.
-    run_with_generators(
-        &shell,
-        "python3 -c 'from towpath.v1.sessions_pb2 import LogField, LogLine, Logger, ProcessLoad, TaskLoad, UnitId'",
-    );
 }
