@@ -40,8 +40,7 @@ pub(crate) struct RunController {
     store: Arc<dyn ClusterStore>,
     directory: Arc<Directory>,
     /// Guards target states. The controller holds it exclusively from reading a connector's target state until its
-    /// decision is logged. User requests that change a target state hold it shared. A precondition in the change
-    /// cannot replace the lock, because an older node would ignore it.
+    /// decision is logged. User requests that change a target state hold it shared.
     pub(crate) target_changes: RwLock<()>,
     /// The runs in progress. Dropping an entry ends its follower. A std mutex: never held across an await.
     followed: Mutex<BTreeMap<ConnectorName, Followed>>,

@@ -340,9 +340,6 @@ pub struct Registration {
     pub labels: BTreeMap<String, String>,
     pub plugins: Vec<Plugin>,
     pub held: Vec<HeldUnit>,
-    /// The worker's protocol, which must not be below the cluster's.
-    #[serde(default, skip_serializing_if = "Protocol::is_default")]
-    pub protocol: Protocol,
 }
 
 /// The session that a registration expects to replace: the worker's current session when the worker was last seen alive

@@ -1,7 +1,7 @@
 //! The results of changes.
 
 use serde::{Deserialize, Serialize};
-use towpath_types::{ConnectorName, Epoch, Protocol, Revision, SessionId, TargetState, UnitId, WorkerId};
+use towpath_types::{ConnectorName, Epoch, Revision, SessionId, TargetState, UnitId, WorkerId};
 
 /// The result of applying a change. A rejected change has no effect. Both variants are deterministic, and so the
 /// same on every node.
@@ -82,13 +82,4 @@ pub enum ApplyError {
     StillStopping { unit: UnitId },
     #[error("the join token has already been used")]
     JoinTokenUsed,
-    #[error(
-        "worker \"{worker}\" has protocol {protocol}, but the cluster requires protocol {required}: upgrade the worker \
-         to the release of the control plane"
-    )]
-    WorkerTooOld {
-        worker: WorkerId,
-        protocol: Protocol,
-        required: Protocol,
-    },
 }

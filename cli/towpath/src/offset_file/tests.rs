@@ -7,7 +7,7 @@ use towpath_raft::{ClusterStore as _, Reads as _, StoreError};
 use towpath_state::{
     Assignment, Change, Detail, Expect, OffsetChange, OffsetCommit, Outcome, Registration, Replaces, Reporter,
 };
-use towpath_types::{ConnectorKind, Epoch, Protocol, TargetState, UnitId};
+use towpath_types::{ConnectorKind, Epoch, TargetState, UnitId};
 
 use super::*;
 
@@ -125,7 +125,6 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
             resumes: None,
             process: None,
             replaces: Replaces::default(),
-            protocol: Protocol::CURRENT,
             address: "w1:8083".to_owned(),
             version: "1.0".to_owned(),
             labels: [].into(),

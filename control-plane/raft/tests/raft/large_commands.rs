@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, MAX_CHANGE_BYTES, Reads as _, StoreError};
 use towpath_state::{Change, HeldUnit, Registration, Replaces, Reporter};
-use towpath_types::{ConnectorConfig, ConnectorName, Epoch, Protocol, UnitId};
+use towpath_types::{ConnectorConfig, ConnectorName, Epoch, UnitId};
 
 use crate::group::Group;
 use crate::support::{config, must_put, open, open_with, put, value, wait_until};
@@ -37,7 +37,6 @@ async fn run_instance(store: &dyn ClusterStore, connector: &str) -> (Reporter, E
         resumes: None,
         process: None,
         replaces: Replaces::default(),
-        protocol: Protocol::CURRENT,
         address: "w1:8083".to_owned(),
         version: "0.1.0".to_owned(),
         labels: [].into(),

@@ -235,7 +235,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use towpath_state::{Assignment, Change, Expect, Plugin, Registration, Replaces, Reporter, UnitReport};
-    use towpath_types::{Epoch, PluginKind, Protocol, SessionId};
+    use towpath_types::{Epoch, PluginKind, SessionId};
 
     use super::*;
 
@@ -268,7 +268,6 @@ mod tests {
                 resumes: None,
                 process: None,
                 replaces: Replaces::default(),
-                protocol: Protocol::CURRENT,
                 address: "w:8083".to_owned(),
                 version: String::new(),
                 labels: BTreeMap::new(),

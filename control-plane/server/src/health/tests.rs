@@ -7,7 +7,7 @@ use serde_json::json;
 use towpath_state::{
     Assignment, Change, Connector, Expect, PlacementError, Registration, Replaces, Task, UnitStatus,
 };
-use towpath_types::{ConnectorKind, Epoch, Protocol, SessionId, TargetState, UnitState};
+use towpath_types::{ConnectorKind, Epoch, SessionId, TargetState, UnitState};
 use v1::Severity::{Degraded, Failing, Notice};
 
 use super::observations::{MAX_FINDINGS, MAX_TEXT_BYTES};
@@ -34,7 +34,6 @@ pub(super) fn assigned() -> ClusterState {
             resumes: None,
             process: None,
             replaces: Replaces::default(),
-            protocol: Protocol::CURRENT,
             address: "w:8083".to_owned(),
             version: String::new(),
             labels: BTreeMap::new(),

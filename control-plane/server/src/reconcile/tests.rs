@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tokio::task::JoinSet;
 use towpath_raft::MemoryStore;
 use towpath_state::{Registration, Replaces};
-use towpath_types::{Protocol, SessionId, WorkerId};
+use towpath_types::{SessionId, WorkerId};
 
 use super::*;
 use crate::sessions::Lease;
@@ -30,7 +30,6 @@ async fn with_silent_worker() -> Loop {
         resumes: None,
         process: None,
         replaces: Replaces::default(),
-        protocol: Protocol::CURRENT,
         address: "w".to_owned(),
         version: String::new(),
         labels: BTreeMap::new(),

@@ -125,7 +125,6 @@ pub(crate) fn read(
             .filter(|id| !id.is_empty())
             .map(ProcessId::from),
         replaces: Replaces::Nobody,
-        protocol,
         address: register.worker_id,
         version: register.version,
         labels: register.labels.into_iter().collect(),

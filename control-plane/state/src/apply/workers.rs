@@ -19,14 +19,6 @@ impl ClusterState {
         let Registration {
             worker: id, session, ..
         } = registration;
-        if registration.protocol < self.tables.protocol {
-            return Err(ApplyError::WorkerTooOld {
-                worker: id.clone(),
-                protocol: registration.protocol,
-                required: self.tables.protocol,
-            });
-        }
-
         let (revision, _) = self.next();
         let known = self.tables.workers.get(id);
         let is_new_session = known.is_none_or(|known| known.session != *session);

@@ -7,8 +7,8 @@ use towpath_state::{
     Outcome, Plugin, Registration, RemovalReason, Replaces, Reporter, UnitReport, plan,
 };
 use towpath_types::{
-    ConnectorConfig, ConnectorKind, ConnectorName, Epoch, PluginKind, Protocol, SessionId, TargetState,
-    UnitId, UnitState, WorkerId,
+    ConnectorConfig, ConnectorKind, ConnectorName, Epoch, PluginKind, SessionId, TargetState, UnitId,
+    UnitState, WorkerId,
 };
 
 pub(crate) const SOURCE: &str = "org.example.FileSource";
@@ -69,7 +69,6 @@ pub(crate) fn registration(worker: &str, session: &str, classes: &[&str]) -> Reg
         resumes: None,
         process: None,
         replaces: Replaces::default(),
-        protocol: Protocol::CURRENT,
         address: format!("{worker}:8083"),
         version: "0.1.0".to_owned(),
         labels: [("zone".to_owned(), "a".to_owned())].into(),

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
-use towpath_state::{ApplyError, Change, ClusterState, LogItem, Origin, Registration};
+use towpath_state::{Change, ClusterState, LogItem, Origin};
 use towpath_types::Protocol;
 
-use crate::cluster::{Cluster, registration};
 use crate::golden::{SNAPSHOT, apply_line};
 
 /// The same history in both encodings, line by line.
@@ -107,25 +106,4 @@ fn data_of_a_later_protocol_is_rejected() {
     let error = ClusterState::decode(&state.encode()).unwrap_err();
     let cause = std::error::Error::source(&error).unwrap().to_string();
     assert!(cause.starts_with(&expected), "{cause}");
-}
-
-#[test]
-fn worker_of_the_previous_protocol_registers_only_until_the_protocol_rises() {
-    let register = |session, protocol| {
-        Change::RegisterWorker(Registration {
-            protocol,
-            ..registration("w1", session, &[])
-        })
-    };
-    let mut cluster = Cluster::default();
-    cluster.must(register("s1", Protocol::PREVIOUS));
-    cluster.must(raise(Protocol::CURRENT.get()));
-
-    let expected = ApplyError::WorkerTooOld {
-        worker: "w1".into(),
-        protocol: Protocol::PREVIOUS,
-        required: Protocol::CURRENT,
-    };
-    assert_eq!(cluster.refusal(register("s2", Protocol::PREVIOUS)), expected);
-    cluster.must(register("s3", Protocol::CURRENT));
 }

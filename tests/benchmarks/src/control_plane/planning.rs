@@ -8,8 +8,7 @@ use towpath_state::{
     RemovalReason, Replaces, Reporter, Tolerance, Usage, plan_with,
 };
 use towpath_types::{
-    ConnectorConfig, ConnectorKind, ConnectorName, PluginKind, Protocol, SessionId, TargetState, UnitId,
-    WorkerId,
+    ConnectorConfig, ConnectorKind, ConnectorName, PluginKind, SessionId, TargetState, UnitId, WorkerId,
 };
 
 use super::worker::CLASS;
@@ -154,7 +153,6 @@ impl Cluster {
             resumes: None,
             process: None,
             replaces: Replaces::default(),
-            protocol: Protocol::CURRENT,
             version: "1.0".to_owned(),
             labels: [(ZONE_LABEL.to_owned(), (number % ZONES).to_string())].into(),
             plugins: vec![Plugin {

@@ -3,7 +3,7 @@
 use tokio::sync::mpsc;
 use tokio::time::advance;
 use towpath_state::{Change, Registration, Replaces};
-use towpath_types::{Protocol, SessionId};
+use towpath_types::SessionId;
 
 use super::*;
 use crate::sessions::live::Outbound;
@@ -49,7 +49,6 @@ fn state(workers: &[(&str, &str)]) -> ClusterState {
             resumes: None,
             process: None,
             replaces: Replaces::default(),
-            protocol: Protocol::CURRENT,
             address: (*worker).to_owned(),
             version: String::new(),
             labels: BTreeMap::new(),
