@@ -99,7 +99,7 @@ impl App {
         valid: &Validated,
         requested: TargetState,
     ) -> Result<Option<ReservationId>, ApiError> {
-        let claims = &valid.claims;
+        let claims = valid.claims.as_deref().unwrap_or_default();
         if claims.is_empty() {
             return Ok(None);
         }
@@ -119,10 +119,12 @@ impl App {
 
     /// Caches the claims of a configuration if it has been stored.
     pub(super) fn record_claims(&self, valid: &Validated) {
-        let cache = &self.node.directory.claims;
-        let claims = Some(valid.claims.clone());
-        let store = &self.node.store;
-        store.read_local(|state| cache.record(state, &valid.name, &valid.config, claims, Source::System));
+        if valid.claims.is_some() {
+            let cache = &self.node.directory.claims;
+            let claims = valid.claims.clone();
+            let store = &self.node.store;
+            store.read_local(|state| cache.record(state, &valid.name, &valid.config, claims, Source::System));
+        }
     }
 
     pub(super) fn release_claims(&self, reservation: Option<ReservationId>) {

@@ -210,7 +210,8 @@ impl App {
     ) -> Result<(ConnectorView, bool), ApiError> {
         let name = valid.name.as_str().to_owned();
         self.audit_change(&name, &valid.config, &valid.described_keys);
-        self.load_claims_for(&valid.claims).await?;
+        self.load_claims_for(valid.claims.as_deref().unwrap_or_default())
+            .await?;
         let quota = self.reserve_quota(&name, &valid.config).await?;
         let claims = self
             .reserve_claims(&valid, requested)

@@ -36,7 +36,8 @@ pub(crate) struct Validated {
     pub(super) implementation: Option<Implementation>,
     /// For each described key, whether its type is other than PASSWORD.
     pub(super) described_keys: BTreeMap<String, bool>,
-    pub(super) claims: Vec<ResourceClaim>,
+    /// `None` if the answer omits them. They are then loaded when they are needed.
+    pub(super) claims: Option<Vec<ResourceClaim>>,
 }
 
 impl App {
@@ -98,7 +99,7 @@ impl App {
             kind,
             implementation: answer.implementation.parse().ok(),
             described_keys: described_keys(&answer.config_infos_json),
-            claims: answer.claims.unwrap_or_default().claims,
+            claims: answer.claims.map(|found| found.claims),
         })
     }
 
