@@ -23,6 +23,7 @@ use crate::pipeline_status::SinkProgress;
 use crate::placement::Placement;
 use crate::tenants::Tenants;
 use crate::traces::TracedChanges;
+use crate::upgrade::AwaitedWorkers;
 
 /// How often to check whether a worker with an expired lease has reconnected.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -57,6 +58,7 @@ pub(crate) struct Directory {
     pub(crate) claims: Claims,
     pub(crate) copies: CopyReports,
     pub(crate) sink_progress: SinkProgress,
+    pub(crate) awaited_workers: AwaitedWorkers,
     pub(crate) overlays: watch::Sender<Arc<Overlay>>,
     /// Held from reading the cluster's identity until the change is written, so that two workers cannot both set it.
     pub(crate) identity_change: tokio::sync::Mutex<()>,
@@ -111,6 +113,7 @@ impl Directory {
             claims: Claims::default(),
             copies: CopyReports::default(),
             sink_progress: SinkProgress::default(),
+            awaited_workers: AwaitedWorkers::default(),
             overlays: watch::Sender::new(Arc::default()),
             identity_change: tokio::sync::Mutex::default(),
             lacks_kafka: AtomicBool::default(),

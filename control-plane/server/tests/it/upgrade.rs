@@ -18,7 +18,7 @@ fn options(id: &str, protocol: Protocol) -> WorkerOptions {
 
 async fn put_new_setting(cluster: &Cluster) -> Answer {
     let mut config = source_config();
-    config["look.back.ms"] = json!("0");
+    config["look.back.ms"] = json!("1000");
     cluster
         .send_json(reqwest::Method::PUT, "/connectors/c/config", &config)
         .await
@@ -27,7 +27,7 @@ async fn put_new_setting(cluster: &Cluster) -> Answer {
 #[tokio::test]
 async fn new_setting_waits_for_the_last_worker_and_the_previous_release_is_then_refused() {
     let cluster = Cluster::in_memory().await;
-    let old = ScriptedWorker::start(cluster.grpc, options("old:8083", Protocol::PREVIOUS)).await;
+    let mut old = ScriptedWorker::start(cluster.grpc, options("old:8083", Protocol::PREVIOUS)).await;
     let _new = ScriptedWorker::start(cluster.grpc, options("new:8083", Protocol::CURRENT)).await;
     cluster.create("c").await;
 
@@ -39,7 +39,15 @@ async fn new_setting_waits_for_the_last_worker_and_the_previous_release_is_then_
         "{message}"
     );
 
+    // A restart is no upgrade.
     old.say(FromWorker::Goodbye(v1::Goodbye {})).await;
+    old.ended().await;
+    assert_eq!(put_new_setting(&cluster).await.status, 400);
+    let mut old = ScriptedWorker::start(cluster.grpc, options("old:8083", Protocol::PREVIOUS)).await;
+
+    old.say(FromWorker::Goodbye(v1::Goodbye {})).await;
+    old.ended().await;
+    let _upgraded = ScriptedWorker::start(cluster.grpc, options("old:8083", Protocol::CURRENT)).await;
     cluster
         .wait_for("/metrics", |metrics| {
             metrics.text.contains("towpath_cluster_protocol 2")
@@ -47,7 +55,7 @@ async fn new_setting_waits_for_the_last_worker_and_the_previous_release_is_then_
         .await;
     assert_eq!(put_new_setting(&cluster).await.status, 200);
 
-    let status = ScriptedWorker::refused(cluster.grpc, options("old:8083", Protocol::PREVIOUS)).await;
+    let status = ScriptedWorker::refused(cluster.grpc, options("late:8083", Protocol::PREVIOUS)).await;
     assert!(status.message().contains("upgrade this worker"), "{status}");
     assert!(
         status.metadata().contains_key("towpath-foreign-worker"),
