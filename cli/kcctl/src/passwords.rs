@@ -117,7 +117,7 @@ fn complete_from(url: &str, environment: Environment<'_>) -> Result<Option<Compl
         return Ok(None);
     };
     match read_private(&path) {
-        Ok(text) => Ok(find_password(&text, &login.key)
+        Ok(file) => Ok(find_password(&file, &login.key)
             .map(|password| completed(password.as_bytes(), path.display().to_string()))),
         Err(error) if error.kind() == io::ErrorKind::NotFound && variable("PGPASSFILE").is_none() => Ok(None),
         Err(reason) => Err(PasswordFileError { path, reason }),
@@ -172,7 +172,7 @@ impl Login {
     }
 }
 
-fn read_private(path: &Path) -> io::Result<String> {
+fn read_private(path: &Path) -> io::Result<Vec<u8>> {
     let metadata = std::fs::metadata(path)?;
     if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));
@@ -180,14 +180,14 @@ fn read_private(path: &Path) -> io::Result<String> {
     if metadata.permissions().mode() & 0o077 != 0 {
         return Err(io::Error::other("other users have access; run `chmod 600` on it"));
     }
-    text::read(path)
+    std::fs::read(path)
 }
 
 /// Finds the login's password in a `.pgpass` file. As in libpq, the first matching line decides, even if its password
 /// is empty.
-fn find_password(file: &str, key: &[String; 4]) -> Option<String> {
-    let password = file
-        .lines()
+fn find_password(file: &[u8], key: &[String; 4]) -> Option<String> {
+    let password = text::lines(file)
+        .flatten()
         .filter(|line| !line.starts_with('#'))
         .find_map(|line| {
             let mut rest = line.trim_end_matches('\r');

@@ -96,10 +96,10 @@ proptest! {
     ) {
         let escape = |text: &String| text.replace('\\', r"\\").replace(':', r"\:").replace('*', r"\*");
         let line = key.iter().chain([&password]).map(escape).collect::<Vec<_>>().join(":") + &end;
-        prop_assert_eq!(find_password(&line, &key), Some(password));
+        prop_assert_eq!(find_password(line.as_bytes(), &key), Some(password));
 
         let mut other = key;
         other[changed].push('a');
-        prop_assert_eq!(find_password(&line, &other), None);
+        prop_assert_eq!(find_password(line.as_bytes(), &other), None);
     }
 }

@@ -78,10 +78,10 @@ impl SignalSettings {
         let Some(path) = &self.file else { return Vec::new() };
         let take = async {
             let bytes = tokio::fs::read(path).await?;
-            let text = text::decode(&bytes)?;
-            let lines = || text.lines().filter(|line| !line.trim().is_empty());
+            let lines =
+                || text::lines(&bytes).filter(|line| !line.as_ref().is_ok_and(|line| line.trim().is_empty()));
             let signals: Vec<Signal> = lines()
-                .filter_map(|line| serde_json::from_str(line).ok())
+                .filter_map(|line| serde_json::from_str(&line.ok()?).ok())
                 .collect();
             if signals.len() < lines().count() {
                 warn!(file = %path.display(), "skipped lines of `signal.file` that are not JSON objects with `id` and `type`");

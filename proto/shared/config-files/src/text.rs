@@ -36,6 +36,11 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     Ok(text)
 }
 
+/// Decodes each line on its own, for a file whose lines are independent, so that a bad one does not hide the others.
+pub fn lines(bytes: &[u8]) -> impl Iterator<Item = Result<Cow<'_, str>, DecodeError>> {
+    bytes.split(|byte| *byte == b'\n').map(decode)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,5 +68,11 @@ mod tests {
         }
         assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(DecodeError::Nul), "UTF-32");
         assert_eq!(decode(b"name=gr\xfcn"), Err(DecodeError::Malformed));
+    }
+
+    #[test]
+    fn bad_line_does_not_hide_the_others() {
+        let read = Vec::from_iter(lines(b"\xef\xbb\xbfa\n# f\xfcr\n\0\0b\nc").flatten());
+        assert_eq!(read, ["a", "c"]);
     }
 }
