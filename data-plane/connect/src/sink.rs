@@ -507,7 +507,7 @@ impl SinkTaskContext {
     }
 
     /// Returns the last note that any task has set for this partition. The note is available once `open` is called,
-    /// unless the control plane is unavailable or its version is too old.
+    /// unless the control plane is unavailable.
     pub fn target_note(&self, partition: &TopicPartition) -> Option<String> {
         let notes = self.target_notes.lock().unwrap_or_else(PoisonError::into_inner);
         notes.all.get(partition).cloned()

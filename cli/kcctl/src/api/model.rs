@@ -156,14 +156,10 @@ impl ConfigInfos {
             let is_conflict =
                 |error: &mut String| self.error_codes.get(error) == Some(ErrorCode::ResourceInUse);
             for error in errors.extract_if(.., is_conflict) {
-                // Strip the key from the message, because the warning already names it.
-                let reason = error
-                    .strip_prefix(&format!("`{}` is in use: ", value.name))
-                    .unwrap_or(&error);
                 self.error_count = self.error_count.saturating_sub(1);
                 self.warnings.push(ConfigWarning {
                     key: value.name.clone(),
-                    message: format!("this connector should stay stopped: {reason}"),
+                    message: format!("this connector should stay stopped, because {error}"),
                     kind: WarningKind::Advisory,
                 });
             }

@@ -307,10 +307,8 @@ fn show_progress(printer: &Printer, result: &v1::VerificationResult) {
         " (source {}, topics {}, target {})",
         counts.source_rows, counts.topic_records, counts.target_rows
     );
-    printer.progress(
-        &sanitize_line(result.reason.as_deref().unwrap_or("starting")),
-        &counts,
-    );
+    let activity = result.reason.as_deref().filter(|reason| !reason.is_empty());
+    printer.progress(&sanitize_line(activity.unwrap_or("starting")), &counts);
 }
 
 fn print(

@@ -2,6 +2,7 @@
 //! Everything is chosen by a reason's code and severity.
 
 use towpath_kcctl::embedded::sanitize_line;
+use towpath_types::quoted;
 use towpath_wire::v1::{Pipeline, PipelineFinding};
 
 pub(super) const FAILING: &str = "FAILING";
@@ -75,19 +76,20 @@ fn subject(pipeline: &Pipeline, reason: &PipelineFinding) -> String {
 /// Sanitizes a connector's text, and names the command's flags instead of the keys that are generated from them.
 fn with_flags(text: &str) -> String {
     let flags = [
-        ("`database.hostname`", "the host in `--from`"),
-        ("`database.port`", "the port in `--from`"),
-        ("`database.dbname`", "the database in `--from`"),
-        ("`database.user`", "the user in `--from`"),
-        ("`database.password`", "the password in `--from`"),
-        ("`database.sslmode`", "`sslmode` in `--from`"),
-        ("`database.ssl.mode`", "`ssl-mode` in `--from`"),
-        ("`connection.url`", "`--to`"),
-        ("`connection.user`", "the user in `--to`"),
-        ("`connection.username`", "the user in `--to`"),
-        ("`connection.password`", "the password in `--to`"),
+        ("database.hostname", "the host in `--from`"),
+        ("database.port", "the port in `--from`"),
+        ("database.dbname", "the database in `--from`"),
+        ("database.user", "the user in `--from`"),
+        ("database.password", "the password in `--from`"),
+        ("database.sslmode", "`sslmode` in `--from`"),
+        ("database.ssl.mode", "`ssl-mode` in `--from`"),
+        ("connection.url", "`--to`"),
+        ("connection.user", "the user in `--to`"),
+        ("connection.username", "the user in `--to`"),
+        ("connection.password", "the password in `--to`"),
     ];
-    flags
-        .into_iter()
-        .fold(sanitize_line(text), |line, (key, flag)| line.replace(key, flag))
+    quoted::replace(&sanitize_line(text), |name| {
+        let (_, flag) = flags.iter().find(|(key, _)| *key == name)?;
+        Some((*flag).to_owned())
+    })
 }

@@ -25,4 +25,3 @@ pub(crate) use self::definitions::{Definitions, Flaw, FlawKind};
 pub(crate) use self::offset::check_offset;
 pub(crate) use self::tables::stored_bytes;
 pub(crate) use self::task::OrderedTask;
-

@@ -73,7 +73,7 @@ pub struct ConnectorReadiness {
     pub is_current: bool,
     /// The tasks that are not ready, by task ID.
     pub pending: Vec<PendingTask>,
-    /// A task's worker is too old to report its readiness, so that task is not listed.
+    /// Always false.
     pub is_partial: bool,
 }
 
