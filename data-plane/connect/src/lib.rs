@@ -50,9 +50,10 @@ pub use record::{ConnectRecord, Header, Headers, SinkRecord, SourceRecord, Times
 pub use report::{OriginalRecord, RecordReference, TopicRecord};
 pub use sink::{SinkConnector, SinkTask, SinkTaskContext, TopicPartition, TopicPartitionOffsets};
 pub use source::{ExactlyOnceSupport, OffsetReader, SourceConnector, SourceTask, SourceTaskContext};
+#[doc(hidden)]
+pub use towpath_config_files::text;
 #[doc(inline)]
 pub use towpath_java_regex as pattern;
-#[doc(hidden)]
 pub use towpath_types::{ErrorCode, SettingError, database_url, quoted, sql, target};
 pub use transaction::{TransactionContext, TransactionEnd, TransactionRequests};
 pub use transform::{Predicate, Transform};

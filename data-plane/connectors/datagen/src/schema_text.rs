@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::Value as Json;
-use towpath_config_files::text;
+use towpath_connect::text;
 
 /// The size limit for `schema.filename`. It equals the limit for a connector configuration, and so for `schema.string`.
 const MAX_FILE_MB: u64 = 10;

@@ -1,7 +1,7 @@
 //! The text of statements and literals as Debezium shows it.
 
 use towpath_cdc::TableId;
-use towpath_types::sql::mysql::quote_identifier;
+use towpath_connect::sql::mysql::quote_identifier;
 
 use crate::dialect::Dialect;
 use crate::lexer::{Kind, Token, without_quotes};
