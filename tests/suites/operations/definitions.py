@@ -16,7 +16,7 @@ EMBEDDINGS = {
     "transformation": ("transforms.probe.type", "transforms.probe."),
     "predicate": ("predicates.probe.type", "predicates.probe."),
 }
-EXAMPLES = {"BOOLEAN": "true", "INT": "1", "LONG": "1", "SHORT": "1", "DOUBLE": "1"}
+EXAMPLES = {"BOOLEAN": "false", "INT": "1", "LONG": "1", "SHORT": "1", "DOUBLE": "1"}
 
 
 @dataclass(frozen=True, order=True)
