@@ -25,7 +25,7 @@ impl App {
         let workers = self.load().await?.workers;
         let directory = &self.node.directory;
         self.read(|state| {
-            let without_kafka = directory.without_kafka();
+            let without_kafka = directory.failed_kafka_checks();
             let describe = |load: v1::WorkerLoad| {
                 let found = state.workers().get_key_value(&WorkerId::new(&load.name));
                 let draining = found.into_iter().filter(|(_, worker)| worker.draining);

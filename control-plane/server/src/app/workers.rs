@@ -33,7 +33,7 @@ impl App {
                 return lost_workers(state).find(|lost| lost.name == name);
             };
             Some(v1::Worker {
-                units: units(state, (id, worker), &self.node.directory.without_kafka()),
+                units: units(state, (id, worker), &self.node.directory.failed_kafka_checks()),
                 ..worker_view(state, id, worker, &live)
             })
         });

@@ -264,6 +264,14 @@ impl Directory {
         entries.workers.iter().filter_map(unusable).collect()
     }
 
+    /// Like [`Self::without_kafka`], but omits new workers whose first check is still running. A drain waits for those.
+    pub(crate) fn failed_kafka_checks(&self) -> WithoutKafka {
+        let entries = self.lock();
+        let connected = entries.workers.iter().filter(|(_, entry)| entry.live.is_some());
+        let failed = |(id, entry): (&WorkerId, &Entry)| Some((id.clone(), entry.kafka_error.clone()?));
+        connected.filter_map(failed).collect()
+    }
+
     /// Returns the workers that the planner may use. A worker that cannot use Kafka is excluded, so it keeps its units
     /// and gets no new ones. The exception is a draining worker, which is included so that the planner can empty it.
     pub(crate) fn plannable_workers(&self, state: &ClusterState) -> LiveWorkers {

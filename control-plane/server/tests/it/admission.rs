@@ -6,7 +6,7 @@ use serde_json::Value;
 use tonic::Code;
 use towpath_raft::MemoryStore;
 use towpath_state::ClusterState;
-use towpath_testkit::wait_until;
+use towpath_testkit::{wait_until, wait_until_eq};
 use towpath_wire::v1;
 use towpath_wire::v1::members_client::MembersClient;
 use towpath_wire::v1::worker_message::Message as FromWorker;
@@ -147,6 +147,41 @@ async fn worker_gets_no_units_until_it_reaches_the_expected_kafka_cluster() {
     foreign.say(heartbeat("kafka-b")).await;
     wait_until_not_live(&cluster, "w2").await;
     assert!(foreign.running().is_empty());
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_drain_waits_for_the_first_kafka_check_of_a_new_worker() {
+    let cluster = Cluster::in_memory().await;
+    let _old = ScriptedWorker::start(cluster.grpc, options("old", "prod", "kafka-a")).await;
+    cluster.create("c").await;
+    cluster.wait_until_running("c", 1).await;
+    let new = ScriptedWorker::start(cluster.grpc, options("new", "prod", "")).await;
+    let mut workers = WorkersClient::new(channel(&cluster).await);
+    let drain = v1::DrainWorkerRequest {
+        name: "old".into(),
+        process_id: String::new(),
+    };
+    workers.drain(drain).await.unwrap();
+
+    let obstacles = || async {
+        let request = v1::GetWorkerRequest { name: "old".into() };
+        let units = workers.clone().get(request).await.unwrap().into_inner().units;
+        units
+            .into_iter()
+            .map(|unit| unit.obstacle.is_some())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(obstacles().await, [false, false]);
+
+    new.say(kafka_state(Some("login refused"))).await;
+    wait_until_eq("obstacles", DEADLINE, vec![true, true], obstacles)
+        .await
+        .unwrap();
+
+    new.say(heartbeat("kafka-a")).await;
+    new.say(kafka_state(None)).await;
+    new.wait_until_running(|units| units.len() == 2).await;
     cluster.stop().await;
 }
 
