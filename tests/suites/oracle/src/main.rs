@@ -111,7 +111,7 @@ fn say(text: &str) {
 }
 
 async fn compare(args: Args) -> Outcome<bool> {
-    let temporary = tempfile::tempdir()?;
+    let mut temporary = tempfile::tempdir()?;
     let folder = args.folder.unwrap_or_else(|| temporary.path().to_owned());
     std::fs::create_dir_all(&folder)?;
 
@@ -169,7 +169,10 @@ async fn compare(args: Args) -> Outcome<bool> {
         summaries.push(plugins::compare(environment).await?);
     }
 
-    Ok(summarize(&summaries))
+    let is_same = summarize(&summaries);
+    // The mismatches name journals and logs in this folder.
+    temporary.disable_cleanup(!is_same);
+    Ok(is_same)
 }
 
 /// Prints the results, and returns whether all areas are free of mismatches.
