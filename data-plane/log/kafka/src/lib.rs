@@ -28,6 +28,7 @@ mod setting_warnings;
 mod startup;
 mod statistics;
 mod subscription;
+mod takeovers;
 mod topic_ids;
 mod transactions;
 mod watcher;

@@ -19,6 +19,7 @@ use crate::producer::{
     OnFatalError, TaskProducer, is_record_error, is_transient, not_written, position, restart_error,
     with_topic,
 };
+use crate::takeovers;
 
 /// How long one librdkafka call may block its thread while brokers are unreachable. The call is then retried.
 const STEP: Duration = Duration::from_secs(10);
@@ -57,7 +58,8 @@ impl TaskTransactions {
         };
 
         let producer = this.producer.pooled().producer().clone();
-        let Err(error) = producer.init_transactions(STEP).await else {
+        let turn = takeovers::turn(id).await;
+        let Err(error) = producer.init_transactions(STEP, turn).await else {
             return Ok(this);
         };
         // Check the last connection error too, because librdkafka reports a rejected login only as a timeout.

@@ -1,8 +1,13 @@
 //! Tests for the producers of exactly-once source tasks and for their offsets topic.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 use towpath_connect::{ConfigMap, Topic};
 use towpath_kafka::{MockBroker, RdKafkaClients};
 use towpath_kafka_api::{
@@ -346,4 +351,34 @@ async fn transaction_prepares_many_topics_together() {
         producer.commit().await.unwrap();
     };
     tokio::time::timeout(DEADLINE, written).await.unwrap();
+}
+
+#[tokio::test]
+async fn abandoned_takeover_does_not_fence_the_next_producer() {
+    const DELAY: Duration = Duration::from_secs(2);
+    let kafka = kafka().await;
+    let direct = clients(&kafka, &[]);
+    let topic = offsets_topic(&direct, "abandoned").await;
+    let id = unique("abandoned");
+
+    // The first producer bootstraps through a slow relay, so it would reach the broker after the second.
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let delayed = clients(&relay.local_addr().unwrap().to_string(), &[]);
+    let (mut near, _) = tokio::select! {
+        _ = open(&delayed, &id) => panic!("the relay has not connected yet"),
+        accepted = relay.accept() => accepted.unwrap(),
+    };
+    let mut far = TcpStream::connect(&kafka).await.unwrap();
+    let mut relaying = JoinSet::new();
+    relaying.spawn(async move {
+        sleep(DELAY).await;
+        tokio::io::copy_bidirectional(&mut near, &mut far).await
+    });
+
+    let mut producer = open(&direct, &id).await;
+    // Give the first producer time to fence the second, if its takeover is still running.
+    sleep(2 * DELAY).await;
+
+    in_transaction(producer.as_mut(), &[record(&topic, "a", Some("1"))]).await;
+    assert_eq!(committed(&direct, &topic).await, pairs(&[("a", "1")]));
 }

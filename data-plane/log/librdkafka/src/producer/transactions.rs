@@ -19,8 +19,15 @@ const LOCAL_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 impl BatchProducer {
     /// Initializes transactions, which fences the previous producer with this id and aborts its open transaction. Call
     /// it once, before the other methods. It may be retried after a retriable error.
-    pub async fn init_transactions(&self, timeout: Duration) -> Result<(), TransactionError> {
+    ///
+    /// Dropping the future does not cancel the call. `guard` is dropped when the call has ended.
+    pub async fn init_transactions(
+        &self,
+        timeout: Duration,
+        guard: impl Send + 'static,
+    ) -> Result<(), TransactionError> {
         let call = move |client: &Client| {
+            let _guard = guard;
             // SAFETY: the client is alive.
             unsafe { sys::rd_kafka_init_transactions(client.ptr(), millis(timeout)) }
         };

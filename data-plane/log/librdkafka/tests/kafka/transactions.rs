@@ -24,7 +24,7 @@ async fn transactions_are_atomic_for_a_read_committed_consumer() {
     let topic = topic(&kafka, "many", 1).await;
     let producer = transactional(&kafka, &unique("many"));
     let mut lane = producer.lane().unwrap();
-    producer.init_transactions(DEADLINE).await.unwrap();
+    producer.init_transactions(DEADLINE, ()).await.unwrap();
     let mut expected = Vec::new();
     for transaction in 0..TRANSACTIONS {
         let tokens = transaction * RECORDS..(transaction + 1) * RECORDS;
@@ -53,11 +53,11 @@ async fn fenced_producer_gets_fatal_errors_on_commit_and_begin() {
     let id = unique("lost");
     let loser = transactional(&kafka, &id);
     let mut lane = loser.lane().unwrap();
-    loser.init_transactions(DEADLINE).await.unwrap();
+    loser.init_transactions(DEADLINE, ()).await.unwrap();
     loser.begin_transaction().await.unwrap();
     deliver(&mut lane, &numbered(&topic, 0..10)).await;
     let winner = transactional(&kafka, &id);
-    winner.init_transactions(DEADLINE).await.unwrap();
+    winner.init_transactions(DEADLINE, ()).await.unwrap();
     let refused = loser.commit_transaction(DEADLINE).await.unwrap_err();
     assert!(refused.is_fatal, "{refused}");
     assert_eq!(loser.fatal_code(), Some(ErrorCode::Fenced));
@@ -68,7 +68,7 @@ async fn fenced_producer_gets_fatal_errors_on_commit_and_begin() {
 async fn init_transactions_without_a_broker_is_retriable() {
     let producer = transactional("127.0.0.1:1", "nobody");
     let error = producer
-        .init_transactions(Duration::from_millis(100))
+        .init_transactions(Duration::from_millis(100), ())
         .await
         .unwrap_err();
     assert!(error.is_retriable && !error.is_fatal, "{error:?}");
