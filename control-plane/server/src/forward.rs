@@ -213,7 +213,6 @@ impl Forward {
         let endpoint = self.dialer.endpoint(address).ok()?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE)
             .keep_alive_while_idle(true);

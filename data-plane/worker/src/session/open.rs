@@ -31,7 +31,6 @@ pub(super) fn for_users(dialer: &Dialer, endpoint: &str) -> Option<Channel> {
     let endpoint = dialer.endpoint(endpoint).ok()?;
     let endpoint = endpoint
         .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE);
     Some(dialer.connect_lazy(&endpoint))
@@ -57,8 +56,7 @@ pub(super) async fn open(dialer: &Dialer, endpoint: &str) -> Result<Leader, Sess
     let target = dialer
         .endpoint(endpoint)
         .map_err(connect)?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true);
+        .connect_timeout(CONNECT_TIMEOUT);
     let channel = dialer.connect(&target).await.map_err(connect)?;
 
     let mut client = WorkerSessionsClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);

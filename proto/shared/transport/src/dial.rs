@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::DuplexStream;
@@ -13,7 +15,9 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Error};
+use tower::{BoxError, ServiceExt as _};
 
+use crate::resolve::resolve;
 use crate::stream::{Stream, Verified};
 use crate::{Subject, Tls};
 
@@ -27,7 +31,7 @@ pub fn is_not_grpc(status: &tonic::Status) -> bool {
 
 /// Opens gRPC channels. The default connects without TLS.
 #[derive(Debug, Clone, Default)]
-pub struct Dialer(Option<Connector>);
+pub struct Dialer(Connector);
 
 /// A replacement for TCP within one process, for tests on a paused clock.
 pub trait MemoryNetwork: std::fmt::Debug + Send + Sync {
@@ -35,8 +39,10 @@ pub trait MemoryNetwork: std::fmt::Debug + Send + Sync {
     fn connect(&self, address: &str) -> io::Result<DuplexStream>;
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 enum Connector {
+    #[default]
+    PlainText,
     Tls(TlsClient),
     Memory(Arc<dyn MemoryNetwork>),
 }
@@ -71,16 +77,16 @@ impl Dialer {
     }
 
     fn with_tls(tls: Tls, accepts: Accepts) -> Self {
-        Self(Some(Connector::Tls(TlsClient { tls, accepts })))
+        Self(Connector::Tls(TlsClient { tls, accepts }))
     }
 
     /// A dialer that connects through `network`, without TLS.
     pub fn in_memory(network: Arc<dyn MemoryNetwork>) -> Self {
-        Self(Some(Connector::Memory(network)))
+        Self(Connector::Memory(network))
     }
 
     pub fn has_tls(&self) -> bool {
-        matches!(self.0, Some(Connector::Tls(_)))
+        matches!(self.0, Connector::Tls(_))
     }
 
     /// Creates an endpoint for `host:port` or a URL. Set its timeouts, then pass it to [`Self::connect`] or
@@ -96,27 +102,22 @@ impl Dialer {
     }
 
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        match &self.0 {
-            Some(connector) => endpoint.connect_with_connector(connector.clone()).await,
-            None => endpoint.connect().await,
-        }
+        endpoint.connect_with_connector(self.0.clone()).await
     }
 
     /// Connects when the first request is sent.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
-        match &self.0 {
-            Some(connector) => endpoint.connect_with_connector_lazy(connector.clone()),
-            None => endpoint.connect_lazy(),
-        }
+        endpoint.connect_with_connector_lazy(self.0.clone())
     }
 }
 
 impl Connector {
-    async fn open(self, uri: Uri) -> io::Result<Stream> {
+    async fn open(self, uri: Uri) -> Result<Stream, BoxError> {
         match self {
+            Self::PlainText => Ok(Stream::new(tcp(uri).await?, None)),
             Self::Tls(client) => client.open(uri).await,
             Self::Memory(network) => {
-                let address = uri.authority().ok_or(io::ErrorKind::InvalidInput)?;
+                let address = uri.authority().ok_or("the address has no host")?;
                 Ok(Stream::new(network.connect(address.as_str())?, None))
             }
         }
@@ -124,30 +125,27 @@ impl Connector {
 }
 
 impl TlsClient {
-    async fn open(self, uri: Uri) -> io::Result<Stream> {
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = uri.port_u16().unwrap_or(HTTPS_PORT);
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    async fn open(self, uri: Uri) -> Result<Stream, BoxError> {
+        let host = uri.host().unwrap_or_default();
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
+        let address = format!("{host}:{}", uri.port_u16().unwrap_or(HTTPS_PORT));
+        let uri: Uri = format!("https://{address}").parse()?;
 
         let configs = self.tls.configs();
         let mut config = configs.client.clone();
         config.alpn_protocols = vec![b"h2".to_vec()];
 
-        let socket = tcp(host, port).await?;
+        let socket = tcp(uri.clone()).await?;
         let stream = match TlsConnector::from(Arc::new(config))
             .connect(name.clone(), socket)
             .await
         {
             Ok(stream) => stream,
-            Err(error) if speaks_tls(&error) => return Err(error),
+            Err(error) if speaks_tls(&error) => return Err(error.into()),
             Err(_) if self.accepts == Accepts::NodeOrPlainText => {
-                return Ok(Stream::new(tcp(host, port).await?, None));
+                return Ok(Stream::new(tcp(uri).await?, None));
             }
-            Err(error) => {
-                return Err(io::Error::other(format!(
-                    "the server did not answer with TLS ({error})"
-                )));
-            }
+            Err(error) => return Err(format!("the server did not answer with TLS ({error})").into()),
         };
 
         let chain = stream
@@ -158,12 +156,11 @@ impl TlsClient {
             .to_vec();
         let subject = chain.first().and_then(|own| Subject::from_certificate(own));
         if self.accepts != Accepts::AnyServer && !subject.as_ref().is_some_and(Subject::is_node) {
-            return Err(io::Error::other(
-                "the server's certificate is not a node's: its common name must start with `node:`",
-            ));
+            return Err(
+                "the server's certificate is not a node's: its common name must start with `node:`".into(),
+            );
         }
 
-        let address = format!("{host}:{port}");
         let verified = Verified {
             tls: self.tls,
             with: configs,
@@ -178,10 +175,10 @@ impl TlsClient {
 
 impl tower::Service<Uri> for Connector {
     type Response = TokioIo<Stream>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
+    type Error = BoxError;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, BoxError>> + Send>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         Poll::Ready(Ok(()))
     }
 
@@ -191,10 +188,13 @@ impl tower::Service<Uri> for Connector {
     }
 }
 
-async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect((host, port)).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+async fn tcp(uri: Uri) -> Result<TcpStream, BoxError> {
+    let resolver =
+        tower::service_fn(|name: Name| async move { resolve(name.as_str()).await.map(Vec::into_iter) });
+    let mut connector = HttpConnector::new_with_resolver(resolver);
+    connector.enforce_http(false);
+    connector.set_nodelay(true);
+    Ok(connector.oneshot(uri).await?.into_inner())
 }
 
 /// Whether a failed handshake came from a TLS server. A plain-text server closes the connection or sends something that

@@ -7,6 +7,7 @@ mod dial;
 mod join_token;
 mod passwords;
 mod reload;
+mod resolve;
 mod route;
 mod serve;
 mod stream;
