@@ -335,7 +335,11 @@ impl Server {
     fn refusal(&self, from: &Connection, headers: &HeaderMap) -> Option<Response<Body>> {
         let (head, body) = if !from.is_tls && !self.protection.accepts_plain_text() {
             (self.on_refusal)(from, TLS_REQUIRED);
-            if self.is_grpc {
+            // A REST port serves gRPC calls too, and their clients cannot read a JSON error.
+            let content_type = headers.get(CONTENT_TYPE);
+            if self.is_grpc
+                || content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+            {
                 return Some(tonic::Status::failed_precondition(TLS_REQUIRED).into_http());
             }
             json_error(StatusCode::BAD_REQUEST, TLS_REQUIRED)

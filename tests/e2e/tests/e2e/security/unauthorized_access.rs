@@ -51,10 +51,13 @@ async fn unauthorized_peers_are_rejected_with_a_reason_and_audited() {
     let worker =
         |id, lines: String| shell.worker(id, &format!("control.plane.endpoints=127.0.0.1:{grpc} {lines}"));
 
-    shell.fails(
-        &format!("kcctl --cluster http://127.0.0.1:{rest} get connectors"),
-        "requires TLS",
-    );
+    // `get workers` uses gRPC on the REST port.
+    for resource in ["connectors", "workers"] {
+        shell.fails(
+            &format!("kcctl --cluster http://127.0.0.1:{rest} get {resource}"),
+            "requires TLS",
+        );
+    }
     shell.prints("cat audit; rm audit", "requires TLS");
     let foreign = shell.node(
         2,
