@@ -48,8 +48,8 @@ RUN set -- /usr/local/bin/towpath-health /usr/local/bin/towpath-start /opt/kafka
 # The JVM takes the encoding of file names from the locale.
 ENV LANG=C.UTF-8
 # The control plane listens on 127.0.0.1 unless told otherwise, which nobody outside a container can reach.
-ENV TOWPATH_REST_ADDRESS=0.0.0.0:8083 \
-    TOWPATH_GRPC_ADDRESS=0.0.0.0:7083 \
+ENV TOWPATH_REST_ADDRESS=:8083 \
+    TOWPATH_GRPC_ADDRESS=:7083 \
     TOWPATH_DATA_DIR=/var/lib/towpath/control-plane
 # For `RUN towpath plugin install` in a derived image: the default folder would be in the volume.
 # Only root may write here: workers run what appears in this folder, and a file sink writes as the worker's user.

@@ -63,12 +63,11 @@ worker_labels() {
 
 # The operator's keys follow the defaults, so `spec.config` overrides them.
 worker_configuration() {
-    local metrics any_address=0.0.0.0
+    local metrics
     metrics=$(setting prometheus.metrics.reporter.listener)
     metrics=${metrics##*:}
-    if [[ -e /proc/net/if_inet6 ]]; then any_address='[::]'; fi
     echo "listeners=http://:$(setting rest.advertised.port)"
-    echo "worker.admin.listener=$any_address:${metrics:-9404}"
+    echo "worker.admin.listener=:${metrics:-9404}"
     echo "java.options=$(java_options)"
     # With the time to detect an outage and a two-minute reconciliation, a resource is NotReady within three minutes,
     # or four if packets are dropped.

@@ -2,6 +2,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use towpath_transport::with_host;
+
 /// The address of a listener that only this process needs.
 pub(crate) const ANY_LOCAL_PORT: &str = "127.0.0.1:0";
 
@@ -22,7 +24,9 @@ pub(crate) const GRPC: Endpoint = Endpoint {
 };
 
 #[derive(Debug, thiserror::Error)]
-#[error("`{variable}` is `{value}`, but it must be a host and a port, such as `0.0.0.0:{default_port}`")]
+#[error(
+    "`{variable}` is `{value}`, but it must be a host and a port, such as `127.0.0.1:{default_port}`, or `:{default_port}` for all interfaces"
+)]
 pub(crate) struct AddressError {
     variable: &'static str,
     value: String,
@@ -48,9 +52,8 @@ impl Endpoint {
 
         if let Some((host, configured_port)) = value.rsplit_once(':')
             && let Ok(configured_port) = configured_port.parse()
-            && !host.is_empty()
         {
-            return Ok(format!("{host}:{}", port.unwrap_or(configured_port)));
+            return Ok(with_host(format!("{host}:{}", port.unwrap_or(configured_port))));
         }
         Err(AddressError {
             variable: self.variable,
@@ -86,8 +89,8 @@ mod tests {
     }
 
     #[test]
-    fn variable_without_a_host_or_port_is_named_in_the_error() {
-        for value in ["8083", ":8083", "0.0.0.0", "host:http"] {
+    fn variable_without_a_port_is_named_in_the_error() {
+        for value in ["8083", ":", "0.0.0.0", "host:http"] {
             let error = address(Some(value), Some(1)).unwrap_err();
             assert!(
                 error.starts_with(&format!("`TOWPATH_REST_ADDRESS` is `{value}`")),

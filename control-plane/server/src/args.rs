@@ -10,6 +10,7 @@ use serde::Deserialize;
 use towpath_config_files::text;
 use towpath_raft::DEFAULT_ELECTION_TIMEOUT;
 use towpath_telemetry::{LogFormat, LogFormatError};
+use towpath_transport::with_host;
 use towpath_types::{LogLevels, LogLevelsError, NodeId, SettingError};
 
 use crate::config::{
@@ -52,13 +53,13 @@ pub struct NodeArgs {
 #[derive(Debug, Default, clap::Args, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
-    /// Listen address of the REST API, host:port [default: 127.0.0.1:8083]
+    /// Listen address of the REST API, host:port or :port [default: 127.0.0.1:8083]
     #[arg(long, env = "TOWPATH_REST_ADDRESS")]
     rest_address: Option<String>,
-    /// Listen address for gRPC clients and workers, host:port [default: 127.0.0.1:7083]
+    /// Listen address for gRPC clients and workers, host:port or :port [default: 127.0.0.1:7083]
     #[arg(long, env = "TOWPATH_GRPC_ADDRESS")]
     grpc_address: Option<String>,
-    /// Listen address for the other control plane nodes, host:port [default: 127.0.0.1:7084]
+    /// Listen address for the other control plane nodes, host:port or :port [default: 127.0.0.1:7084]
     #[arg(long, env = "TOWPATH_PEER_ADDRESS")]
     peer_address: Option<String>,
     /// Directory of the replicated log; created if missing [default: towpath-data]
@@ -337,7 +338,7 @@ impl Settings {
         let storage = Storage::Disk {
             data_dir: self.data_dir.unwrap_or_else(|| DEFAULT_DATA_DIR.into()),
             node: NodeId(self.node_id.unwrap_or(ONLY_NODE)),
-            peer_address: or(self.peer_address, DEFAULT_PEER_ADDRESS),
+            peer_address: with_host(or(self.peer_address, DEFAULT_PEER_ADDRESS)),
             advertised_host: self.advertised_host,
             group,
         };
@@ -346,8 +347,8 @@ impl Settings {
             .election_timeout_ms
             .map_or(DEFAULT_ELECTION_TIMEOUT, Duration::from_millis);
         let config = Config {
-            rest_address: or(self.rest_address, DEFAULT_REST_ADDRESS),
-            grpc_address: or(self.grpc_address, DEFAULT_GRPC_ADDRESS),
+            rest_address: with_host(or(self.rest_address, DEFAULT_REST_ADDRESS)),
+            grpc_address: with_host(or(self.grpc_address, DEFAULT_GRPC_ADDRESS)),
             storage,
             lease: self
                 .lease_ms

@@ -1,12 +1,12 @@
 //! The worker's ports, which are opened before anything else runs. If the session breaks and these ports are closed,
 //! the control plane considers the worker dead. They therefore stay open until all connectors and tasks have ended.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener};
 
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use towpath_transport::Protection;
+use towpath_transport::{Protection, all_interfaces};
 use tracing::warn;
 
 use crate::metrics::Metrics;
@@ -96,7 +96,14 @@ impl Ports {
 }
 
 /// Opens the admin port. Returns `None` if the default port is unavailable, usually because another worker has it.
-fn open_admin(address: SocketAddr, settings: &WorkerSettings) -> Result<Option<TcpListener>, WorkerError> {
+fn open_admin(
+    mut address: SocketAddr,
+    settings: &WorkerSettings,
+) -> Result<Option<TcpListener>, WorkerError> {
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        address.set_ip(all_interfaces());
+    }
+
     match admin::bind(address) {
         Ok(listener) => Ok(Some(listener)),
         Err(error) if settings.config.get(ADMIN_LISTENER).is_none() => {

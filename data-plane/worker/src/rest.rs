@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 use tower::ServiceExt as _;
 use towpath_config::worker_config::{Listener, Scheme};
 use towpath_connect::error::Chain;
-use towpath_transport::{Connection, Protection, Upload, UploadError};
+use towpath_transport::{Connection, Protection, Upload, UploadError, all_interfaces};
 use tracing::{debug, info, warn};
 
 use crate::admin;
@@ -85,11 +85,7 @@ pub(crate) fn bind(
 
         let host = listener.host.as_str();
         let opened = if host.is_empty() {
-            // Listen on IPv4 and IPv6, as Java does. Fall back to IPv4 on hosts without IPv6.
-            admin::bind(("::", listener.port)).or_else(|error| match error.kind() {
-                io::ErrorKind::AddrInUse => Err(error),
-                _ => admin::bind(("0.0.0.0", listener.port)),
-            })
+            admin::bind((all_interfaces(), listener.port))
         } else {
             admin::bind((host, listener.port))
         };

@@ -61,7 +61,7 @@ impl Monitoring {
 
     /// Starts to serve `/metrics` and `/health`, and returns the bound address.
     pub(super) async fn listen(&mut self, address: &str) -> io::Result<SocketAddr> {
-        let listener = TcpListener::bind(address).await?;
+        let listener = TcpListener::bind(towpath_transport::with_host(address.to_owned())).await?;
         let bound = listener.local_addr()?;
         let probes = Arc::clone(&self.sources);
         self.server

@@ -1,11 +1,11 @@
 //! Decides where the server listens and how its ports are protected, from the node's flags and the worker
 //! configuration. No port may bypass a login that either of them configures.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use towpath_config::worker_config::Listener;
 use towpath_server::{Config, Group, ResolvedSettings, Storage};
-use towpath_transport::Protection;
+use towpath_transport::{Protection, all_interfaces};
 use towpath_types::SettingError;
 use towpath_worker::WorkerSettings;
 use tracing::{info, warn};
@@ -151,12 +151,12 @@ fn use_plain_text(config: &Config, worker: &mut WorkerSettings) -> Result<(), Se
     // may also scrape the worker's metrics.
     let rest = config.rest_listeners.first();
     let rest = rest.map_or(&config.rest_address, |(address, _)| address);
-    let is_on_all_interfaces = rest.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
     if let Some(admin) = &mut worker.admin_listener
-        && is_on_all_interfaces
+        && let Ok(rest) = rest.parse::<SocketAddr>()
+        && rest.ip().is_unspecified()
         && worker.config.get(ADMIN_LISTENER).is_none()
     {
-        admin.set_ip(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        admin.set_ip(rest.ip());
     }
     Ok(())
 }
@@ -164,9 +164,7 @@ fn use_plain_text(config: &Config, worker: &mut WorkerSettings) -> Result<(), Se
 fn address(listener: &Listener) -> String {
     let port = listener.port;
     match listener.host.as_str() {
-        // An empty host means all interfaces, with IPv6 if the machine has it.
-        "" if TcpListener::bind("[::]:0").is_ok() => format!("[::]:{port}"),
-        "" => format!("0.0.0.0:{port}"),
+        "" => SocketAddr::new(all_interfaces(), port).to_string(),
         host if host.contains(':') => format!("[{host}]:{port}"),
         host => format!("{host}:{port}"),
     }

@@ -131,7 +131,7 @@ pub(super) fn settings_from(
         offsets_topic,
         control_plane_endpoints: parsed.list("control.plane.endpoints").to_vec(),
         worker_id: parsed.optional_string("worker.id").map(str::to_owned),
-        admin_listener: parsed.string("worker.admin.listener").parse().ok(),
+        admin_listener: keys::listen_address(parsed.string("worker.admin.listener")),
         failed_after_ms: parsed
             .optional_long(keys::FAILED_AFTER)
             .and_then(|ms| u64::try_from(ms).ok()),

@@ -1,6 +1,8 @@
 //! The keys of the worker configuration: those that Towpath uses, and those of the Java worker that do not
 //! apply to it.
 
+use std::net::{Ipv6Addr, SocketAddr};
+
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey};
 use towpath_kafka_api::{Client, INTERNAL_TOPIC_CREATION};
@@ -277,7 +279,7 @@ fn distributed() -> [ConfigKey; 7] {
             .default("127.0.0.1:8084")
             .valid(Validator::Custom(socket_address))
             .low()
-            .doc("The IP address and port of `/health` and `/metrics`. An empty value disables it. Towpath only."),
+            .doc("The IP address and port of `/health` and `/metrics`, or `:PORT` for all interfaces. An empty value disables it. Towpath only."),
         ConfigKey::long(FAILED_AFTER)
             .default("-1")
             .valid(Validator::AtLeast(-1))
@@ -456,11 +458,17 @@ fn memory_budget(key: &str, value: &ConfigValue) -> Result<(), String> {
     }
 }
 
+/// Parses `IP:PORT`, or `:PORT` for all interfaces.
+pub(super) fn listen_address(text: &str) -> Option<SocketAddr> {
+    match text.strip_prefix(':') {
+        Some(port) => Some((Ipv6Addr::UNSPECIFIED, port.parse().ok()?).into()),
+        None => text.parse().ok(),
+    }
+}
+
 fn socket_address(key: &str, value: &ConfigValue) -> Result<(), String> {
     match value {
-        ConfigValue::String(text) if text.is_empty() || text.parse::<std::net::SocketAddr>().is_ok() => {
-            Ok(())
-        }
+        ConfigValue::String(text) if text.is_empty() || listen_address(text).is_some() => Ok(()),
         _ => Err(invalid(
             key,
             value,

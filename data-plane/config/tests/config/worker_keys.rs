@@ -169,6 +169,10 @@ fn towpath_specific_keys_are_parsed() {
     assert_eq!(settings.worker_id.as_deref(), Some("w1:8083"));
     assert_eq!(settings.admin_listener, "0.0.0.0:9999".parse().ok());
     assert_eq!(settings.lease_lost, LeaseLost::Continue);
+    assert_eq!(
+        cluster("worker.admin.listener=:1").admin_listener,
+        "[::]:1".parse().ok()
+    );
     assert_eq!(cluster("worker.admin.listener=").admin_listener, None);
 }
 

@@ -23,7 +23,8 @@ case $ordinal in
     {{- end }}
     ;;
 esac
-exec towpath-control-plane --peer-address 0.0.0.0:7084 --advertised-host "$pod.{{ $domain }}" "$@"
+# Listen for peers on the interfaces that the image chooses for gRPC.
+exec towpath-control-plane --peer-address "${TOWPATH_GRPC_ADDRESS%:*}:7084" --advertised-host "$pod.{{ $domain }}" "$@"
 {{- end }}
 
 {{- define "towpath.endpoints" -}}
@@ -39,7 +40,7 @@ exec towpath-control-plane --peer-address 0.0.0.0:7084 --advertised-host "$pod.{
   "bootstrap.servers" (required "set `bootstrapServers` to Kafka's brokers" .Values.bootstrapServers)
   "group.id" .Release.Name
   "control.plane.endpoints" (include "towpath.endpoints" .)
-  "worker.admin.listener" "0.0.0.0:8084"
+  "worker.admin.listener" "[::]:8084"
   "plugin.path" "/usr/share/towpath/plugins" }}
 {{- if .Values.workers.secrets }}
 {{- $keys = merge $keys (dict

@@ -4,6 +4,7 @@
 mod authority;
 mod cors;
 mod dial;
+mod interfaces;
 mod join_token;
 mod passwords;
 mod reload;
@@ -18,6 +19,7 @@ mod upload;
 pub use authority::{Authority, AuthorityError, CertificateRequest, PrivateKey};
 pub use cors::Cors;
 pub use dial::{Dialer, MemoryNetwork, is_not_grpc};
+pub use interfaces::{all_interfaces, with_host};
 pub use join_token::{JoinToken, JoinTokenError};
 pub use passwords::{BasicLogin, PasswordFile};
 pub use reload::Reloading;
