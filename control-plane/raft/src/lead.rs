@@ -150,19 +150,13 @@ impl Renewal {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut requests = FuturesUnordered::new();
         let mut asked = BTreeSet::new();
-        // The clients whose last request succeeded. Any other connection may be dead, and is not reused.
-        let mut connected: BTreeMap<u64, Peer> = BTreeMap::new();
 
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                Some((voter, peer)) = requests.next() => {
-                    asked.remove(&voter);
-                    connected.extend(Option::map(peer, |peer| (voter, peer)));
-                }
+                Some(voter) = requests.next() => drop(asked.remove(&voter)),
                 _tick = ticks.tick() => {
                     let metrics = self.raft.metrics().borrow().clone();
-                    let mut reusable = std::mem::take(&mut connected);
                     if !self.lease.should_renew(&metrics) {
                         continue;
                     }
@@ -170,8 +164,7 @@ impl Renewal {
                     let membership = metrics.membership_config.membership();
                     for voter in membership.voter_ids().filter(|voter| asked.insert(*voter)) {
                         let member = membership.get_node(&voter).filter(|_| voter != metrics.id);
-                        let connect = |member| Peer::new(voter, member, self.peer_disks.clone());
-                        let peer = reusable.remove(&voter).or_else(|| member.map(connect));
+                        let peer = member.map(|member| Peer::new(voter, member, self.peer_disks.clone()));
                         requests.push(self.ask(voter, peer, metrics.vote));
                     }
                 }
@@ -179,8 +172,8 @@ impl Renewal {
         }
     }
 
-    /// Asks `peer` for a promise, or asks this node if `peer` is `None`. Returns the peer if it has responded.
-    async fn ask(&self, voter: u64, peer: Option<Peer>, vote: Vote) -> (u64, Option<Peer>) {
+    /// Asks `peer` for a promise, or asks this node if `peer` is `None`. Returns `voter`.
+    async fn ask(&self, voter: u64, peer: Option<Peer>, vote: Vote) -> u64 {
         let sent = Instant::now();
         let response = match &peer {
             Some(peer) => peer.renew_lease(vote, self.lease.election_timeout).await,
@@ -190,7 +183,7 @@ impl Renewal {
         if let Ok(Some(promised)) = response {
             self.lease.note_promise(voter, vote, sent, promised);
         }
-        (voter, peer.filter(|_| response.is_ok()))
+        voter
     }
 }
 

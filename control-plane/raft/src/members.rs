@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use tonic::Code;
 use towpath_types::{NodeId, Protocol};
 
 use crate::error_mapper::ErrorMapper;
@@ -57,11 +58,21 @@ pub(crate) async fn add(
         }
         // Check whether this existing member has lost its data, because a node asks to join only if its disk is empty.
         let peer = Peer::new(node.get(), &member, peer_disks.clone());
-        if let Some(reason) = peer.rejection_reason(PROBE_TIMEOUT).await {
-            return Err(StoreError::Membership { reason });
-        }
-        if known.has_vote {
-            return Ok(());
+        match peer.probe(PROBE_TIMEOUT).await {
+            Err(refusal) if refusal.code() == Code::AlreadyExists => {
+                let reason = refusal.message().to_owned();
+                return Err(StoreError::Membership { reason });
+            }
+            Err(_) if known.has_vote => {
+                let reason = format!(
+                    "node {node} is a member already, but does not answer at {}: check that it is running and \
+                     reachable, then retry",
+                    member.peer_address
+                );
+                return Err(StoreError::Membership { reason });
+            }
+            Ok(()) if known.has_vote => return Ok(()),
+            Ok(()) | Err(_) => {}
         }
     } else if let Err(error) = peer_disks.forget(node.get()).await {
         return Err(errors.stopped(&error));

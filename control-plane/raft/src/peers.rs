@@ -34,9 +34,8 @@ pub(crate) const MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct Peer {
     target: u64,
+    address: String,
     peer_disks: Arc<PeerDisks>,
-    /// The gRPC channel to the peer, or an error if the peer's address is invalid.
-    channel: Result<Channel, tonic::transport::Error>,
 }
 
 pub(crate) type PeerError<E> = RPCError<u64, Member, E>;
@@ -44,21 +43,19 @@ pub(crate) type AppendResult = Result<AppendEntriesResponse<u64>, PeerError<Raft
 
 impl Peer {
     pub(crate) fn new(target: u64, node: &Member, peer_disks: Arc<PeerDisks>) -> Self {
-        let channel = peer_disks.channels.to(&node.peer_address);
         Self {
             target,
+            address: node.peer_address.clone(),
             peer_disks,
-            channel,
         }
     }
 
     fn client<E: std::error::Error>(&self) -> Result<RaftPeersClient<Channel>, PeerError<E>> {
-        match &self.channel {
-            Ok(channel) => Ok(RaftPeersClient::new(channel.clone())
-                .max_decoding_message_size(MESSAGE_BYTES)
-                .max_encoding_message_size(MESSAGE_BYTES)),
-            Err(error) => Err(Unreachable::new(error).into()),
-        }
+        let channel = self.peer_disks.channels.to(&self.address);
+        let channel = channel.map_err(|error| Unreachable::new(&error))?;
+        Ok(RaftPeersClient::new(channel)
+            .max_decoding_message_size(MESSAGE_BYTES)
+            .max_encoding_message_size(MESSAGE_BYTES))
     }
 
     pub(crate) async fn append_entries(
@@ -101,7 +98,7 @@ impl Peer {
         timeout: Duration,
     ) -> Result<(), PeerError<Infallible>> {
         let request = self.request(message, timeout);
-        let answer = self.client()?.hand_over(request).await;
+        let answer = within(timeout, self.client()?.hand_over(request)).await;
         self.answer(answer).await
     }
 
@@ -115,7 +112,7 @@ impl Peer {
         timeout: Duration,
     ) -> Result<PreVoteAnswer, PeerError<Infallible>> {
         let request = self.request(message, timeout);
-        let answer = self.client()?.canvass(request).await;
+        let answer = within(timeout, self.client()?.canvass(request)).await;
         self.answer(answer).await
     }
 
@@ -131,9 +128,7 @@ impl Peer {
             ..self.probe_message()
         };
 
-        // Add an outer timeout, because gRPC's own does not cover connecting, or reading the response body.
-        let answer = tokio::time::timeout(timeout, self.pre_vote(&message, timeout)).await;
-        let answer = answer.map_err(|elapsed| NetworkError::new(&elapsed))??;
+        let answer = self.pre_vote(&message, timeout).await?;
         Ok(answer.promised_ms.map(Duration::from_millis))
     }
 
@@ -151,7 +146,12 @@ impl Peer {
 
     /// Returns what the peer reports about itself, or `None` if it does not respond.
     pub(crate) async fn poll(&self, timeout: Duration) -> Option<PreVoteAnswer> {
-        self.pre_vote(&self.probe_message(), timeout).await.ok()
+        let answer = self.pre_vote(&self.probe_message(), timeout).await;
+        // The peer's former IP address may now belong to another process, which keeps the connection alive.
+        if let Err(RPCError::Unreachable(_)) = answer {
+            self.peer_disks.channels.discard(&self.address);
+        }
+        answer.ok()
     }
 
     /// A pre-vote that serves as a probe: every node responds, but no node with a log grants it, so it has no effect.
@@ -163,11 +163,11 @@ impl Peer {
         }
     }
 
-    async fn probe(&self, timeout: Duration) -> Result<(), Status> {
+    pub(crate) async fn probe(&self, timeout: Duration) -> Result<(), Status> {
         let client = self.client::<Infallible>();
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
         let request = self.request(&self.probe_message(), timeout);
-        client.canvass(request).await.map(drop)
+        within(timeout, client.canvass(request)).await.map(drop)
     }
 
     fn request(&self, body: &impl Serialize, timeout: Duration) -> Request<PeerRequest> {
@@ -227,6 +227,12 @@ impl Peer {
         }
         to_peer_error(status)
     }
+}
+
+/// Limits a whole call. gRPC's own timeout covers neither connecting nor reading the response body.
+async fn within<T>(timeout: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let answer = tokio::time::timeout(timeout, call).await;
+    answer.map_err(|elapsed| Status::deadline_exceeded(elapsed.to_string()))?
 }
 
 /// Converts a gRPC failure. openraft backs off after `Unreachable`, and retries other errors immediately.
