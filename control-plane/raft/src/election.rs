@@ -81,6 +81,8 @@ struct State {
     leader_heard_at: Instant,
     /// When the last message from a leader arrived. Unlike `leader_heard_at`, only another node can set it.
     reached_at: Option<Instant>,
+    /// Whether the timer was restarted for a suspension since the last message from a leader.
+    is_extended: bool,
     promised: Option<(u64, Instant)>,
     /// Whether this node may start an election. False once it is about to stop.
     may_stand: bool,
@@ -94,6 +96,7 @@ impl ElectionTimer {
             state: Mutex::new(State {
                 leader_heard_at: Instant::now(),
                 reached_at: None,
+                is_extended: false,
                 promised: None,
                 may_stand: true,
             }),
@@ -102,8 +105,19 @@ impl ElectionTimer {
 
     /// Must be called for each message from a leader of the current or a later term.
     pub(crate) fn note_leader_message(&self) {
-        self.restart();
-        self.lock().reached_at = Some(Instant::now());
+        let mut state = self.lock();
+        state.leader_heard_at = Instant::now();
+        state.reached_at = Some(state.leader_heard_at);
+        state.is_extended = false;
+    }
+
+    /// Restarts the timer after this process was suspended, because the leader's messages may be waiting in a socket.
+    /// It does so once per silence, so that a node that is starved all the time still replaces a dead leader.
+    fn note_suspension(&self) {
+        let mut state = self.lock();
+        if !std::mem::replace(&mut state.is_extended, true) {
+            state.leader_heard_at = Instant::now();
+        }
     }
 
     /// Whether a message from a leader has arrived within the election timeout.
@@ -192,7 +206,12 @@ pub(crate) async fn run(
                 () = stop.cancelled() => return,
             }
         }
-        tokio::select! { () = tokio::time::sleep(pause) => {}, () = stop.cancelled() => {} }
+
+        let wake = Instant::now() + pause;
+        tokio::select! { () = tokio::time::sleep_until(wake) => {}, () = stop.cancelled() => {} }
+        if wake.elapsed() > timer.election_timeout / 2 {
+            timer.note_suspension();
+        }
     }
 }
 
@@ -271,4 +290,28 @@ async fn wins_pre_vote(peer_disks: &Arc<PeerDisks>, metrics: &Metrics, question:
 
 fn last_log_id(raft: &Raft) -> Option<LogId> {
     raft.data_metrics().borrow().last_log
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn suspension_delays_an_election_once_per_silence() {
+        let timing = Timing::default();
+        let timer = ElectionTimer::new(&timing);
+        let is_due_after_a_suspension = async || {
+            advance(2 * timing.election_timeout).await;
+            timer.note_suspension();
+            timer.has_run_out()
+        };
+
+        assert!(!is_due_after_a_suspension().await);
+        assert!(is_due_after_a_suspension().await);
+
+        timer.note_leader_message();
+        assert!(!is_due_after_a_suspension().await);
+    }
 }

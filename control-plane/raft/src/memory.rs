@@ -54,11 +54,15 @@ impl MemoryStore {
     /// Makes every proposal and linearizable read fail until called with `None`. Simulates a lost quorum or a leader
     /// change.
     pub fn set_injected_error(&self, injected_error: Option<StoreError>) {
-        let is_leader = injected_error.is_none();
+        let role = match injected_error {
+            None => Role::Leader,
+            Some(StoreError::NoQuorum { .. }) => Role::Isolated,
+            Some(_) => Role::Follower,
+        };
         *self.injected_error.lock().unwrap_or_else(PoisonError::into_inner) = injected_error;
         self.metrics.send_modify(|metrics| {
-            metrics.role = if is_leader { Role::Leader } else { Role::Follower };
-            metrics.leader = is_leader.then(|| Leader {
+            metrics.role = role;
+            metrics.leader = (role == Role::Leader).then(|| Leader {
                 node: NODE,
                 api_address: "memory".to_owned(),
             });

@@ -163,6 +163,9 @@ pub struct GroupMember {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Leader,
+    /// The leader of its term, but without a recent response from a majority. It must not act, because it may have
+    /// been replaced. It leads again, without an election, if the majority was only slow.
+    Isolated,
     Follower,
     Candidate,
     /// Receives the log but does not vote.
@@ -188,5 +191,10 @@ pub struct StoreMetrics {
 impl StoreMetrics {
     pub fn is_leader(&self) -> bool {
         self.role == Role::Leader
+    }
+
+    /// The current term, if this node was elected in it.
+    pub fn own_term(&self) -> Option<u64> {
+        matches!(self.role, Role::Leader | Role::Isolated).then_some(self.term)
     }
 }

@@ -45,8 +45,8 @@ pub(crate) async fn publish(
     }
 }
 
-/// Converts openraft's metrics. A leader with neither a lease nor a recent quorum acknowledgement is reported as a
-/// candidate, although openraft calls it the leader until it hears of another. A new leader may already be reassigning
+/// Converts openraft's metrics. A leader with neither a lease nor a recent quorum acknowledgement is reported as
+/// isolated, although openraft calls it the leader until it hears of another. A new leader may already be reassigning
 /// tasks, so the old leader must not renew worker leases.
 pub(crate) fn summary(
     metrics: &RaftMetrics<u64, Member>,
@@ -58,7 +58,7 @@ pub(crate) fn summary(
     let hears_majority = silence.is_some_and(|silence| silence <= election_timeout) || lead.is_held(metrics);
     let role = match metrics.state {
         _ if metrics.running_state.is_err() => Role::Stopped,
-        ServerState::Leader if !hears_majority => Role::Candidate,
+        ServerState::Leader if !hears_majority => Role::Isolated,
         ServerState::Leader => Role::Leader,
         ServerState::Follower => Role::Follower,
         ServerState::Candidate => Role::Candidate,

@@ -33,6 +33,9 @@ pub(crate) struct Reconciler {
     changes: watch::Receiver<Revision>,
     sessions: watch::Receiver<()>,
     metrics: watch::Receiver<StoreMetrics>,
+    /// The term that the worker sessions belong to, if this node was elected in it.
+    own_term: Option<u64>,
+    /// Whether a majority follows this node, so that it may act.
     is_leader: bool,
     /// The inputs of the last plan. Most changes, especially offset commits, do not affect them.
     planned: Option<(Revision, LiveWorkers)>,
@@ -46,6 +49,7 @@ impl Reconciler {
             metrics: store.metrics(),
             store,
             directory,
+            own_term: None,
             is_leader: false,
             planned: None,
         };
@@ -101,7 +105,7 @@ impl Reconciler {
 
         let mut metrics = self.metrics.clone();
         // Abort the round when leadership is lost: without a majority a write blocks for a long time, but sessions must
-        // end immediately.
+        // end as soon as the term does.
         let acted = tokio::select! {
             biased;
             acted = self.act() => acted,
@@ -123,17 +127,35 @@ impl Reconciler {
     }
 
     fn notice_leadership(&mut self) {
-        let is_leader = self.metrics.borrow_and_update().is_leader();
-        if is_leader == self.is_leader {
-            return;
-        }
-        self.is_leader = is_leader;
-        if is_leader {
-            tracing::info!("this node is the leader: workers have one lease period to register");
-            self.directory.begin();
-        } else {
-            tracing::info!("this node is no longer the leader: ending its worker sessions");
-            self.directory.end();
+        let metrics = self.metrics.borrow_and_update();
+        let (own_term, is_leader) = (metrics.own_term(), metrics.is_leader());
+        drop(metrics);
+        let is_same_term = std::mem::replace(&mut self.own_term, own_term) == own_term;
+        let was_leader = std::mem::replace(&mut self.is_leader, is_leader);
+
+        match own_term {
+            None if is_same_term => {}
+            None => {
+                tracing::info!("this node is no longer the leader: ending its worker sessions");
+                self.directory.end();
+            }
+            Some(_) if !is_same_term => {
+                tracing::info!("this node is the leader: workers have one lease period to register");
+                self.directory.begin();
+            }
+            Some(_) if is_leader == was_leader => {}
+            Some(_) if is_leader => {
+                tracing::info!("a majority of the nodes answers this leader");
+                // Workers that have given up their sessions could not register in the meantime.
+                self.directory.restart_leases();
+            }
+            // Keep the sessions. Registering again needs a write, which is slowest just now, and workers find a
+            // successor by themselves.
+            Some(_) => {
+                tracing::warn!(
+                    "no majority of the nodes answers this leader, so it renews no worker's lease"
+                );
+            }
         }
     }
 

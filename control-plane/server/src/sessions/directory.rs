@@ -147,7 +147,7 @@ impl Directory {
         self.notify();
     }
 
-    /// Called when this node loses leadership or stops. Ends all sessions.
+    /// Called when this node's term is over, or the node stops. Ends all sessions.
     pub(crate) fn end(&self) {
         self.copies.clear();
         let mut entries = self.lock();
@@ -162,7 +162,7 @@ impl Directory {
         self.lock().is_leading
     }
 
-    /// Restarts all leases after this process was suspended and could not receive heartbeats. The workers may be
+    /// Restarts all leases after a time in which this node could not serve its workers. The workers may be
     /// healthy, and waiting longer is always safe.
     pub(crate) fn restart_leases(&self) {
         let now = Instant::now();

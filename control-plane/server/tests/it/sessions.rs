@@ -1,9 +1,12 @@
 //! Tests of sessions and leases: unit placement as workers join, stop responding and return.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::json;
-use towpath_types::{ConnectorName, UnitId};
+use towpath_raft::{MemoryStore, StoreError};
+use towpath_types::{ConnectorName, NodeId, UnitId};
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
@@ -364,5 +367,25 @@ async fn worker_goodbye_unassigns_its_units_immediately() {
         status["tasks"][0]["state"], "UNASSIGNED",
         "when the session is over, so is the worker"
     );
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn session_outlasts_a_silent_majority_but_not_the_term() {
+    let store = Arc::new(MemoryStore::default());
+    let cluster = Cluster::on(store.clone()).await;
+    let mut worker = cluster.join("worker-1:8083").await;
+
+    store.set_injected_error(Some(StoreError::NoQuorum { waited_ms: 1 }));
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    store.set_injected_error(None);
+
+    // A scripted worker never reconnects, so only its first session can run the connector.
+    cluster.create("c").await;
+    cluster.wait_until_running("c", 1).await;
+
+    let node = NodeId(1);
+    store.set_injected_error(Some(StoreError::NotLeader { node, leader: None }));
+    worker.ended().await;
     cluster.stop().await;
 }

@@ -202,7 +202,7 @@ impl Group {
 
     pub(crate) fn notice_loss(&mut self, node: usize, term: u64) {
         if self.term == term && self.leader != Some(node) && self.nodes[node].is_up {
-            self.set_role(node, Role::Follower, None);
+            self.set_role(node, Role::Isolated, None);
         }
     }
 
