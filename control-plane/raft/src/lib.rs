@@ -41,6 +41,7 @@ mod proposals;
 mod purging;
 mod reachability;
 mod recovery;
+mod replication;
 mod service;
 mod store;
 #[cfg(test)]
@@ -59,6 +60,7 @@ pub use opening::OpenError;
 pub use peer_disks::IdentityError;
 pub use proposals::MAX_CHANGE_BYTES;
 pub use recovery::recover_state;
+pub use replication::NotReplicating;
 pub use service::PeerService;
 pub use store::{ClusterStore, GroupMember, Leader, Reads, Role, StoreError, StoreMetrics};
 pub use types::Member;

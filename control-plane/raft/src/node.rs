@@ -31,6 +31,7 @@ use crate::peers::Peer;
 use crate::promise::Promise;
 use crate::proposals::{self, MAX_PENDING, MAX_PENDING_KIB, Proposal, Reply, Work};
 use crate::reachability::Reachability;
+use crate::replication::{LogProgress, NotReplicating};
 use crate::service::PeerService;
 use crate::summary::{publish, summary};
 use crate::types::{Member, Raft};
@@ -57,6 +58,7 @@ pub struct RaftStore {
     /// Tracks in-flight proposals. Closed when no more are accepted.
     proposing: TaskTracker,
     election_timer: Arc<ElectionTimer>,
+    progress: Arc<LogProgress>,
     peer_disks: Arc<PeerDisks>,
     timing: Timing,
     metrics: watch::Receiver<StoreMetrics>,
@@ -183,6 +185,7 @@ impl RaftStore {
             room: Arc::new(Semaphore::new(MAX_PENDING_KIB)),
             proposing: TaskTracker::new(),
             election_timer,
+            progress: Arc::new(LogProgress::new(config.timing.election_timeout)),
             peer_disks,
             timing: config.timing.clone(),
             metrics,
@@ -345,6 +348,7 @@ impl RaftStore {
         PeerService::new(
             self.raft.clone(),
             self.election_timer.clone(),
+            self.progress.clone(),
             self.promise.clone(),
             self.peer_disks.clone(),
             self.logins.clone(),
@@ -451,8 +455,22 @@ impl ClusterStore for RaftStore {
         self.lead.is_certain(&self.raft.metrics().borrow())
     }
 
-    fn is_replicating(&self) -> bool {
-        self.metrics.borrow().is_leader() || self.election_timer.is_reached_by_leader()
+    fn check_replication(&self) -> Result<(), NotReplicating> {
+        if self.metrics.borrow().is_leader() {
+            return Ok(());
+        }
+        if !self.election_timer.is_reached_by_leader() {
+            let rejection = self.peer_disks.own_mismatch();
+            return Err(
+                rejection.map_or(NotReplicating::NoLeader, |reason| NotReplicating::Rejecting {
+                    reason,
+                }),
+            );
+        }
+        if !self.progress.keeps_up() {
+            return Err(NotReplicating::Behind);
+        }
+        Ok(())
     }
 
     fn members(&self) -> Vec<GroupMember> {

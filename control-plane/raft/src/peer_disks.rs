@@ -9,7 +9,7 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex as AsyncMutex;
@@ -86,6 +86,8 @@ pub(crate) struct PeerDisks {
     turn: Arc<AsyncMutex<()>>,
     /// The nodes for which an error has been logged. A std mutex: held only briefly.
     logged: Mutex<BTreeSet<u64>>,
+    /// The error, once the group has addressed this node as the owner of another disk.
+    own_mismatch: OnceLock<String>,
     /// The gRPC channels to peers. Stored here because all code that connects to a peer already holds this struct.
     pub(crate) channels: Channels,
 }
@@ -103,6 +105,7 @@ impl PeerDisks {
             }),
             turn: Arc::default(),
             logged: Mutex::default(),
+            own_mismatch: OnceLock::new(),
             channels: Channels::new(dialer),
         })
     }
@@ -119,6 +122,10 @@ impl PeerDisks {
         self.lock().known.clone()
     }
 
+    pub(crate) fn own_mismatch(&self) -> Option<String> {
+        self.own_mismatch.get().cloned()
+    }
+
     fn lock(&self) -> MutexGuard<'_, Kept> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -126,7 +133,9 @@ impl PeerDisks {
     /// Checks that a message is addressed to this disk and group, and that the sender's disk has not been replaced.
     pub(crate) fn admit(&self, request: &PeerRequest) -> Result<(), IdentityError> {
         if is_another(Some(&self.own), &request.target_disk) {
-            return Err(self.log(IdentityError::Disk { node: self.node }, self.node));
+            let error = IdentityError::Disk { node: self.node };
+            self.own_mismatch.get_or_init(|| error.to_string());
+            return Err(self.log(error, self.node));
         }
         let kept = self.lock();
         let known = &kept.known;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use openraft::error::Infallible;
-use openraft::raft::{AppendEntriesRequest, InstallSnapshotRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::{Request, Response, Status};
@@ -16,6 +16,7 @@ use crate::logins::GroupLogins;
 use crate::peer_disks::PeerDisks;
 use crate::peers::{FORMAT_VERSION, MESSAGE_BYTES, check_format, encode};
 use crate::promise::Promise;
+use crate::replication::LogProgress;
 use crate::types::{LogId, Raft, TypeConfig, Vote};
 
 /// Handles messages from the other nodes. Serve it only on the peer port.
@@ -24,6 +25,7 @@ pub struct PeerService {
     node: u64,
     raft: Raft,
     election_timer: Arc<ElectionTimer>,
+    progress: Arc<LogProgress>,
     promise: Arc<Promise>,
     peer_disks: Arc<PeerDisks>,
     logins: Arc<GroupLogins>,
@@ -41,6 +43,7 @@ impl PeerService {
     pub(crate) fn new(
         raft: Raft,
         election_timer: Arc<ElectionTimer>,
+        progress: Arc<LogProgress>,
         promise: Arc<Promise>,
         peer_disks: Arc<PeerDisks>,
         logins: Arc<GroupLogins>,
@@ -49,6 +52,7 @@ impl PeerService {
             node: peer_disks.node(),
             raft,
             election_timer,
+            progress,
             promise,
             peer_disks,
             logins,
@@ -114,7 +118,14 @@ impl RaftPeers for PeerService {
         let request = request.into_inner();
         let message: AppendEntriesRequest<TypeConfig> = self.open(&request)?;
         self.on_leader_message(&message.vote, &request).await?;
-        Ok(self.answered(&self.raft.append_entries(message).await))
+
+        let last = message.entries.last().map(|entry| entry.log_id);
+        let reaches_commit = last.or(message.prev_log_id) >= message.leader_commit;
+        let answer = self.raft.append_entries(message).await;
+        if reaches_commit && matches!(answer, Ok(AppendEntriesResponse::Success)) {
+            self.progress.note_caught_up();
+        }
+        Ok(self.answered(&answer))
     }
 
     async fn vote(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use towpath_state::{Change, ClusterState, Origin, Outcome};
 use towpath_types::{NodeId, Protocol, Revision};
 
-use crate::Member;
+use crate::{Member, NotReplicating};
 
 /// A store of the cluster state, used as `Arc<dyn ClusterStore>`. See [`Reads`] for reading.
 #[async_trait]
@@ -44,9 +44,9 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
         self.metrics().borrow().is_leader()
     }
 
-    /// Whether this node currently takes part in replication: it is the leader, or it receives the leader's messages.
-    fn is_replicating(&self) -> bool {
-        true
+    /// Checks that this node takes part in replication: it is the leader, or it keeps up with the leader's log.
+    fn check_replication(&self) -> Result<(), NotReplicating> {
+        Ok(())
     }
 
     /// The ID that all nodes of the group share, once this node knows it. A group restored from a backup has a new ID.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use towpath_raft::StoreError;
+use towpath_raft::{NotReplicating, StoreError};
 use towpath_types::{Chain, ErrorCode};
 
 const ESCAPED_IN_HEADER: &AsciiSet = &CONTROLS.add(b'%');
@@ -127,11 +127,8 @@ pub(crate) enum ApiError {
         last_known(.leader.as_deref())
     )]
     LeaderUnreachable { leader: Option<String> },
-    #[error(
-        "No leader of the control plane reaches this node: check that a majority of the nodes runs, and that they can connect \
-         to this node's peer address"
-    )]
-    NotReplicating,
+    #[error(transparent)]
+    NotReplicating(NotReplicating),
     #[error(
         "The connection to the leader of the control plane was lost before it answered, so the change may or may not \
          have been applied: check the current state before you try again"
@@ -248,7 +245,7 @@ impl ApiError {
             | Self::WorkerGone
             | Self::NotLeader { .. }
             | Self::LeaderUnreachable { .. }
-            | Self::NotReplicating
+            | Self::NotReplicating(_)
             | Self::LeaderLost
             | Self::Unavailable(_)
             | Self::Overloaded => StatusCode::SERVICE_UNAVAILABLE,

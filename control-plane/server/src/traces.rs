@@ -18,7 +18,7 @@ use towpath_telemetry::{Operation, PropagatedContext};
 use towpath_types::{ConnectorName, Epoch, Revision, UnitId};
 
 /// Paths that are not traced, because monitoring systems poll them every few seconds.
-const UNTRACED: [&str; 2] = ["/health", "/metrics"];
+const UNTRACED: [&str; 3] = ["/health", "/ready", "/metrics"];
 /// Maximum number of remembered changes. A larger burst comes from a script, and only its latest changes are kept.
 const MAX_CHANGES: usize = 1_000;
 /// How long a change is remembered. A unit that starts later than this is not added to the change's trace.

@@ -60,7 +60,7 @@ impl Node {
 
 pub(crate) struct Group {
     nodes: BTreeMap<u64, Node>,
-    network: Arc<Network>,
+    pub(crate) network: Arc<Network>,
     _dirs: Vec<TempDir>,
 }
 

@@ -13,6 +13,7 @@ mod large_commands;
 mod lease;
 mod log_corruption;
 mod members;
+mod moved_nodes;
 mod network;
 mod restoring;
 mod single_node;

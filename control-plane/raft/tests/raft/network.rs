@@ -65,6 +65,19 @@ impl Network {
         self.cut(address).cancel();
     }
 
+    /// Silences the existing connections from and to the address, as when its machine is lost. New ones work.
+    pub(crate) fn move_away(&self, address: &str) {
+        self.cut_off(address);
+        self.cuts.lock().unwrap().remove(address);
+    }
+
+    /// Makes new connections to `address` reach the listener of `other`, as an outdated DNS record does.
+    pub(crate) fn misdirect(&self, address: &str, other: &str) {
+        let mut listeners = self.listeners.lock().unwrap();
+        let listener = listeners[other].clone();
+        listeners.insert(address.to_owned(), listener);
+    }
+
     fn cut(&self, address: &str) -> CancellationToken {
         self.cuts
             .lock()
@@ -90,8 +103,8 @@ impl Network {
             tokio::select! {
                 biased;
                 () = listener.closed() => {}
-                () = from_cut.cancelled() => listener.closed().await,
-                () = to_cut.cancelled() => listener.closed().await,
+                () = from_cut.cancelled() => std::future::pending().await,
+                () = to_cut.cancelled() => std::future::pending().await,
                 _ = &mut relayed => {}
             }
         });

@@ -146,6 +146,10 @@ async fn leader_keeps_serving_without_replicating_to_a_wiped_node() {
     must_put(group.store(leader), "orders", "last").await;
     let metrics = group.store(wiped).metrics().borrow().clone();
     assert_eq!(metrics.last_log_index, None, "{metrics:?}");
+    assert_told(
+        &group.store(wiped).check_replication().unwrap_err().to_string(),
+        wiped,
+    );
     assert!(group.store(leader).metrics().borrow().is_leader());
     group.stop().await;
 }
@@ -178,6 +182,11 @@ async fn wiped_node_can_rejoin_only_under_a_new_id() {
     let wiped = group.others(leader)[0];
     let (mut config, _dir) = emptied(&mut group, wiped).await;
     let member = config.member.clone();
+    let unreachable = group
+        .store(leader)
+        .add_member(NodeId(wiped), member.clone())
+        .await;
+    assert!(matches!(unreachable, Err(StoreError::Membership { .. })));
     group.restart(config).await;
     let refused = group
         .store(leader)

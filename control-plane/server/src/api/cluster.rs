@@ -25,6 +25,11 @@ pub(super) fn operations() -> Vec<Operation> {
             .returns::<WorkerStatus<'_>>(200, "The node is ready.")
             .returns::<WorkerStatus<'_>>(503, "The node is still starting.")
             .returns::<WorkerStatus<'_>>(500, "The node was ready, but cannot handle requests now."),
+        Operation::new("health", Need::Probe(Probe::Health))
+            .runs_on(Executor::Receiver)
+            .rest("GET /ready", "getReadiness", readiness)
+            .summary("Check that this node replicates the log, whatever the state of Kafka")
+            .returns::<Readiness>(200, "The node is the leader, or keeps up with the leader's log."),
         Operation::new("info", Need::Anywhere(Viewer))
             .grpc("Cluster/GetInfo")
             .rest("GET /", "getServerInfo", server_info)
@@ -56,6 +61,17 @@ struct WorkerStatus<'a> {
     #[schemars(extend("enum" = ["healthy", "starting", "unhealthy"]))]
     status: &'a str,
     message: &'a str,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Readiness {
+    #[schemars(extend("enum" = ["ready"]))]
+    status: &'static str,
+}
+
+async fn readiness(call: Call) -> Answer {
+    call.app.check_replication().await?;
+    Ok(reply::ok(&Readiness { status: "ready" }))
 }
 
 async fn server_info(call: Call) -> Answer {

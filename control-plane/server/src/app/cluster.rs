@@ -18,7 +18,8 @@ const UNKNOWN_COMMIT: &str = "0000000000000000";
 /// Timeout for `GET /health`, the same as in Kafka Connect.
 const HEALTH_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long `GET /health` waits for a leader to reach this node: longer than an election, shorter than a probe's timeout.
+/// How long a health check waits for a leader to reach this node: longer than an election, shorter than a probe's
+/// timeout.
 const REPLICATION_DEADLINE: Duration = Duration::from_secs(3);
 const REPLICATION_POLL: Duration = Duration::from_millis(25);
 
@@ -54,9 +55,9 @@ impl App {
     /// reach may still forward every request successfully, yet it does not count toward the majority.
     pub(crate) async fn check_replication(&self) -> Result<(), ApiError> {
         let deadline = Instant::now() + REPLICATION_DEADLINE;
-        while !self.node.store.is_replicating() {
+        while let Err(reason) = self.node.store.check_replication() {
             if Instant::now() >= deadline {
-                return Err(ApiError::NotReplicating);
+                return Err(ApiError::NotReplicating(reason));
             }
             tokio::time::sleep(REPLICATION_POLL).await;
         }

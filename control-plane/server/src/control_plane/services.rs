@@ -51,7 +51,7 @@ pub(super) async fn report_serving(health: &HealthReporter) {
     }
 }
 
-/// Updates the overall gRPC health status. Like `GET /health`, it is healthy only while the node takes part in
+/// Updates the overall gRPC health status. Like `GET /ready`, it is healthy only while the node takes part in
 /// replication.
 pub(super) async fn report_replication(
     health: HealthReporter,
@@ -60,7 +60,7 @@ pub(super) async fn report_replication(
 ) {
     let mut reported = ServingStatus::Serving;
     while !stop.is_cancelled() {
-        let status = if store.is_replicating() {
+        let status = if store.check_replication().is_ok() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

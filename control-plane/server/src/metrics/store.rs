@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use towpath_raft::{ClusterStore, GroupMember, Member, Reads as _, StoreError, StoreMetrics};
+use towpath_raft::{ClusterStore, GroupMember, Member, NotReplicating, Reads as _, StoreError, StoreMetrics};
 use towpath_state::{Change, ClusterState, Origin, Outcome, RemovalReason};
 use towpath_telemetry::metrics::{Histogram, Kind, Samples, number};
 use towpath_types::{NodeId, Revision};
@@ -166,8 +166,8 @@ impl ClusterStore for MeteredStore {
         self.store.leads_now()
     }
 
-    fn is_replicating(&self) -> bool {
-        self.store.is_replicating()
+    fn check_replication(&self) -> Result<(), NotReplicating> {
+        self.store.check_replication()
     }
 
     fn members(&self) -> Vec<GroupMember> {

@@ -362,6 +362,7 @@ async fn a_cluster_whose_workers_cannot_reach_kafka_is_not_healthy() {
             .ends_with(" The workers cannot use Kafka: refused"),
         "{unhealthy:?}"
     );
+    assert_eq!(cluster.get("/ready").await.body, json!({"status": "ready"}));
     // One worker that can reach Kafka is enough.
     let _other = cluster.join("worker-2:8083").await;
     health("healthy").await;

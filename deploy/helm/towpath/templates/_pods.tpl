@@ -89,7 +89,7 @@ securityContext:
 {{- end }}
 
 {{- define "towpath.restartProbes" -}}
-# Not /health: it fails while Kafka or the majority is down, and a restart would not help.
+# Not the readiness check: it fails while Kafka or the majority is down, and a restart would not help.
 startupProbe: { tcpSocket: { port: http }, periodSeconds: 2, failureThreshold: 150 }
 livenessProbe: { tcpSocket: { port: http } }
 {{- end }}

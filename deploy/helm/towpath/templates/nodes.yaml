@@ -63,13 +63,13 @@ spec:
             - { name: grpc, containerPort: 7083 }
             - { name: peer, containerPort: 7084 }
           readinessProbe:
-            httpGet: { path: /health, port: http, scheme: {{ empty $secret | ternary "HTTP" "HTTPS" }} }
+            httpGet: { path: /ready, port: http, scheme: {{ empty $secret | ternary "HTTP" "HTTPS" }} }
             timeoutSeconds: 5
-            # A rollout continues only after the restarted node has stayed in contact with the leader and had time to
-            # catch up. `minReadySeconds` cannot do this: Kubernetes 1.33 and older ignore it with the Parallel policy.
+            # A rollout continues only after the restarted node has kept up with the leader for a while.
+            # `minReadySeconds` cannot do this: Kubernetes 1.33 and older ignore it with the Parallel policy.
             periodSeconds: 5
             successThreshold: 4
-            failureThreshold: 6
+            failureThreshold: 3
           volumeMounts:
             - { name: data, mountPath: /var/lib/towpath }
             - { name: config, mountPath: /etc/towpath, readOnly: true }

@@ -12,7 +12,8 @@ use super::*;
 const ALLOWED: [(&str, &str); 12] = [
     (
         "viewer operator editor admin orders billing",
-        "GET:/ GET:/health GET:/openapi.json GET:/connectors GET:/connector-plugins GET:/connector-plugins/{name}/config \
+        "GET:/ GET:/health GET:/ready GET:/openapi.json GET:/connectors GET:/connector-plugins \
+         GET:/connector-plugins/{name}/config \
          Connectors/List Connectors/Watch Plugins/List Plugins/Describe Cluster/GetInfo Health/Check Health/Watch \
          ServerReflection/ServerReflectionInfo GET:/overview GET:/permissions GET:/events GET:/load Monitoring/GetLoad \
          GET:/load/history GET:/tenants Tenants/List POST:/session Verdicts/List GET:/pipelines Pipelines/List",
