@@ -73,7 +73,7 @@ use crate::outbox::Outbox;
 use crate::ports::{HeldPorts, Ports};
 use crate::reconcile::{Departure, Reconciler, Wanted};
 use crate::session::{Assigned, CopyRelay, HealthReporter, LimitReports, Session, SessionOutputs};
-use crate::thread::SessionThread;
+use crate::thread::DedicatedThread;
 use crate::verifications::Verifications;
 
 /// The version of this build.
@@ -92,7 +92,7 @@ pub enum WorkerError {
     },
     #[error(transparent)]
     Listen(#[from] ListenError),
-    #[error("the thread for the session with the control plane cannot be started")]
+    #[error("a thread of the worker cannot be started")]
     Thread(#[source] std::io::Error),
 }
 
@@ -115,8 +115,8 @@ pub struct RunningWorker {
     rest: JoinSet<()>,
     _ports: HeldPorts,
     _masking: Masking,
-    /// The session thread. This must be the last field, so that it is dropped after the tasks that run on it.
-    _thread: SessionThread,
+    /// The dedicated threads. This must be the last field, so that they are dropped after the tasks that run on them.
+    _threads: [DedicatedThread; 2],
 }
 
 impl std::fmt::Debug for Worker {
@@ -132,10 +132,12 @@ impl Worker {
     /// run on the caller's Tokio runtime.
     ///
     /// # Errors
-    /// If a port cannot be bound or the session thread cannot be started.
+    /// If a port cannot be bound or a thread cannot be started.
     pub fn start(self) -> Result<RunningWorker, WorkerError> {
         let ports = Ports::open(&self.settings)?;
-        let thread = SessionThread::start().map_err(WorkerError::Thread)?;
+        let thread = DedicatedThread::start("reconciler").map_err(WorkerError::Thread)?;
+        // The session has a thread to itself, because work that grows with the number of tasks would delay heartbeats.
+        let session_thread = DedicatedThread::start("session").map_err(WorkerError::Thread)?;
 
         let outbox = Arc::new(Outbox::default());
         let departure = Departure::default();
@@ -201,7 +203,7 @@ impl Worker {
         rest.spawn(session.answers.verifications().supervise(stop_units.clone()));
         rest.spawn(kafka.run(stop_session.clone()));
         units.spawn_on(reconciler.run(stop_units.clone()), runtime);
-        rest.spawn_on(session.run(stop_session.clone()), runtime);
+        rest.spawn_on(session.run(stop_session.clone()), &session_thread.runtime);
         info!(worker = settings.worker_id, version = VERSION, "worker ready");
 
         Ok(RunningWorker {
@@ -215,7 +217,7 @@ impl Worker {
             rest,
             _ports: held_ports,
             _masking: self.settings.masking,
-            _thread: thread,
+            _threads: [thread, session_thread],
         })
     }
 

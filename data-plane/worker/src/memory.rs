@@ -1,5 +1,5 @@
 //! Finds the worker's memory budget, and runs a loop that reports the process's resident memory to the budget until the
-//! worker stops. The loop runs on the session thread, so that busy tasks cannot delay it.
+//! worker stops. The loop runs on a dedicated thread, so that busy tasks cannot delay it.
 
 use std::path::Path;
 use std::sync::Arc;

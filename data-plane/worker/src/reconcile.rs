@@ -1,6 +1,8 @@
 //! Reconciles the units (connector instances and tasks) on this worker with the control plane's assignment, by
-//! comparing them with the whole desired set each time. One Tokio task owns all units and runs until the worker stops.
+//! comparing them with the whole desired set whenever that set or the lease changes. One Tokio task owns all units and
+//! runs until the worker stops.
 
+mod deadlines;
 #[cfg(test)]
 mod tests;
 
@@ -8,7 +10,6 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -20,6 +21,7 @@ use towpath_runtime::unit::{Environment, UnitSpec, Units};
 use towpath_types::{ConnectorKind, Epoch, TaskNumber, UnitId};
 use tracing::{info, warn};
 
+use self::deadlines::{Deadline, Deadlines, Limit};
 use crate::metrics::Membership;
 use crate::outbox::Outbox;
 use crate::session::Term;
@@ -72,8 +74,9 @@ pub(crate) struct Reconciler {
     retained: HashMap<UnitId, RetainedOffsets>,
     /// Background commits of the offsets that ended tasks left uncommitted.
     late_commits: JoinSet<UnitId>,
-    /// When each stopping unit is aborted if it has not ended yet.
-    deadlines: HashMap<UnitId, Instant>,
+    /// The units that were released since the last turn of the loop.
+    released: Vec<UnitId>,
+    deadlines: Deadlines,
     graceful: Duration,
     lease_is_lost: bool,
     /// Units that this worker has released during shutdown. Each is reported once.
@@ -105,7 +108,8 @@ impl Reconciler {
             kinds: HashMap::new(),
             retained: HashMap::new(),
             late_commits: JoinSet::new(),
-            deadlines: HashMap::new(),
+            released: Vec::new(),
+            deadlines: Deadlines::default(),
             graceful,
             lease_is_lost: false,
             given_back: HashSet::new(),
@@ -120,39 +124,36 @@ impl Reconciler {
     }
 
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        // Reconciling is linear in the number of units, so do it only after something relevant has changed.
+        // Reconciling is linear in the number of units, so one unit's end must not cause it.
         let mut may_differ = true;
+        let mut is_leaving = false;
         loop {
-            let is_leaving = stop.is_cancelled();
-            if is_leaving {
-                self.leave();
-            } else if std::mem::take(&mut may_differ) {
-                self.reconcile();
+            if !is_leaving && stop.is_cancelled() {
+                (is_leaving, may_differ) = (true, true);
             }
-            if self.deadlines.is_empty() {
+            let awaits_note = is_leaving && !self.departure.noted.is_cancelled();
+
+            let released = std::mem::take(&mut self.released);
+            match (std::mem::take(&mut may_differ), is_leaving) {
+                (true, false) => self.reconcile(),
+                (true, true) => self.leave(),
+                (false, false) => released.iter().for_each(|unit| self.start_or_report(unit)),
+                (false, true) => released.iter().for_each(|unit| self.give_back(unit)),
+            }
+
+            let next_deadline = self.deadlines.next();
+            if next_deadline.is_none() {
                 self.membership.settled();
             }
-
             if is_leaving && self.kinds.is_empty() {
-                let committed = async { while self.late_commits.join_next().await.is_some() {} };
-                if tokio::time::timeout(LAST_COMMITS_TIMEOUT, committed)
-                    .await
-                    .is_err()
-                {
-                    warn!(
-                        "stopping with uncommitted source offsets; records since the last commit will be sent again"
-                    );
-                }
                 // The session's `Goodbye` releases the remaining units.
-                return;
+                return self.await_last_commits().await;
             }
 
-            let awaits_note = is_leaving && !self.departure.noted.is_cancelled();
-            let next_deadline = self.deadlines.values().min().copied();
             let lease_until = self.lease.borrow().map(|term| term.until);
             tokio::select! {
                 () = stop.cancelled(), if !is_leaving => {}
-                () = self.departure.noted.cancelled(), if awaits_note => {}
+                () = self.departure.noted.cancelled(), if awaits_note => may_differ = true,
                 changed = self.wanted.changed() => {
                     if changed.is_err() { break }
                     may_differ = true;
@@ -161,18 +162,8 @@ impl Reconciler {
                     if changed.is_err() { break }
                     may_differ |= std::mem::take(&mut self.lease_is_lost);
                 }
-                ended = self.units.next_ended(), if !self.kinds.is_empty() => {
-                    self.on_ended(ended);
-                    // Handle all ended units before reconciling, because many end at once when a connector is deleted.
-                    while let Some(Some(next)) = self.units.next_ended().now_or_never() {
-                        self.on_ended(Some(next));
-                    }
-                    may_differ = true;
-                }
-                Some(Ok(unit)) = self.late_commits.join_next() => {
-                    self.release(&unit);
-                    may_differ = true;
-                }
+                ended = self.units.next_ended(), if !self.kinds.is_empty() => self.on_ended(ended),
+                Some(Ok(unit)) = self.late_commits.join_next() => self.release(unit),
                 () = sleep_until(next_deadline) => self.end_overdue(),
                 () = sleep_until(lease_until), if !self.lease_is_lost => {
                     self.on_lease_lost();
@@ -207,16 +198,24 @@ impl Reconciler {
             }
         }
 
-        for (unit, desired) in &wanted.units {
-            if !self.retained.contains_key(unit) && !self.is_unfenced(desired.kind, unit) {
-                self.start(desired);
-            }
+        for unit in wanted.units.keys().chain(wanted.releases.keys()) {
+            self.start_or_report(unit);
+        }
+    }
+
+    /// Starts an assigned unit, or reports a unit that must be given up. Does nothing while the unit is on this worker.
+    fn start_or_report(&mut self, unit: &UnitId) {
+        if self.retained.contains_key(unit) {
+            return;
         }
 
-        for (unit, epoch) in &wanted.releases {
-            if !self.retained.contains_key(unit) {
-                self.outbox.ended(unit, *epoch);
-            }
+        let wanted = Arc::clone(&self.wanted.borrow());
+        if let Some(desired) = wanted.units.get(unit)
+            && !self.is_unfenced(desired.kind, unit)
+        {
+            self.start(desired);
+        } else if let Some(epoch) = wanted.releases.get(unit) {
+            self.outbox.ended(unit, *epoch);
         }
     }
 
@@ -231,17 +230,45 @@ impl Reconciler {
         if !here.is_empty() {
             self.departure.begun.cancel();
         }
-        if !self.departure.noted.is_cancelled() {
+
+        for unit in wanted.units.keys().chain(wanted.releases.keys()) {
+            self.give_back(unit);
+        }
+    }
+
+    /// Releases a unit during shutdown, but only once it has ended, so that no unit runs on two workers.
+    fn give_back(&mut self, unit: &UnitId) {
+        if !self.departure.noted.is_cancelled() || self.retained.contains_key(unit) {
             return;
         }
-        let units = wanted.units.iter();
-        let runs = units.map(|(unit, desired)| (unit, desired.spec.epoch));
-        let releases = wanted.releases.iter().map(|(unit, epoch)| (unit, *epoch));
-        for (unit, epoch) in runs.chain(releases) {
-            // Release only units that no longer run here, so that no unit runs on two workers.
-            if !self.retained.contains_key(unit) && self.given_back.insert((unit.clone(), epoch)) {
+
+        let wanted = Arc::clone(&self.wanted.borrow());
+        let run = wanted.units.get(unit).map(|desired| desired.spec.epoch);
+        for epoch in run.into_iter().chain(wanted.releases.get(unit).copied()) {
+            if self.given_back.insert((unit.clone(), epoch)) {
                 self.outbox.ended(unit, epoch);
             }
+        }
+    }
+
+    async fn await_last_commits(&mut self) {
+        let committed = async { while self.late_commits.join_next().await.is_some() {} };
+        if tokio::time::timeout(LAST_COMMITS_TIMEOUT, committed)
+            .await
+            .is_ok()
+        {
+            return;
+        }
+
+        let offsets = self.environment.offsets_in_kafka.as_deref();
+        if offsets.is_some_and(|offsets| offsets.topic.is_some()) {
+            info!(
+                "stopping before the control plane has the last source offsets; sources resume from the offsets topic"
+            );
+        } else {
+            warn!(
+                "stopping with uncommitted source offsets; records since the last commit will be sent again"
+            );
         }
     }
 
@@ -266,11 +293,15 @@ impl Reconciler {
     }
 
     /// Returns the deadline for a unit that is stopped now.
-    fn stop_deadline(&self, unit: &UnitId) -> Instant {
-        let graceful = Instant::now() + self.graceful;
+    fn stop_deadline(&self, unit: &UnitId) -> Deadline {
+        let mut graceful = Deadline {
+            at: Instant::now() + self.graceful,
+            limit: Limit::GracefulTimeout,
+        };
         if self.units.loses_unsent_records(unit) {
             // Allow the extra time even if the lease has expired, because late records are better than lost ones.
-            return graceful + FINAL_COMMIT_TIME;
+            graceful.at += FINAL_COMMIT_TIME;
+            return graceful;
         }
 
         let is_unfenced = self
@@ -280,18 +311,21 @@ impl Reconciler {
         match *self.lease.borrow() {
             // Stop within the lease's grace period, because the leader will then reassign the task and reject its final
             // commit. The offsets are retained in case the task stays on this worker.
-            Some(term) if is_unfenced => graceful.min(term.until + term.grace),
+            Some(term) if is_unfenced => graceful.min(Deadline {
+                at: term.until + term.grace,
+                limit: Limit::Lease,
+            }),
             _ => graceful,
         }
     }
 
     /// Asks a connector or task to stop by `deadline`. If it is already stopping, the earlier deadline applies.
-    fn stop(&mut self, unit: &UnitId, deadline: Instant) {
-        if !self.units.is_stopping(unit) {
+    fn stop(&mut self, unit: &UnitId, deadline: Deadline) {
+        if self.units.is_stopping(unit) {
+            self.deadlines.shorten(unit, deadline);
+        } else {
             self.units.stop(unit);
-            self.deadlines.insert(unit.clone(), deadline);
-        } else if let Some(at) = self.deadlines.get_mut(unit) {
-            *at = deadline.min(*at);
+            self.deadlines.insert(unit, deadline);
         }
     }
 
@@ -309,7 +343,7 @@ impl Reconciler {
             .filter(|retained| !retained.is_empty())
             .cloned()
         else {
-            return self.release(&unit);
+            return self.release(unit);
         };
         let store = Arc::clone(&self.environment.offsets);
         self.late_commits.spawn(async move {
@@ -318,26 +352,31 @@ impl Reconciler {
         });
     }
 
-    fn release(&mut self, unit: &UnitId) {
-        self.retained.remove(unit);
-        self.outbox.release(unit);
+    fn release(&mut self, unit: UnitId) {
+        self.retained.remove(&unit);
+        self.outbox.release(&unit);
+        self.released.push(unit);
     }
 
     fn end_overdue(&mut self) {
         let now = Instant::now();
-        let overdue: Vec<UnitId> = self
-            .deadlines
-            .iter()
-            .filter(|(_, at)| **at <= now)
-            .map(|(unit, _)| unit.clone())
-            .collect();
-
-        for unit in overdue {
+        let mut without_lease = 0_usize;
+        while let Some((unit, limit)) = self.deadlines.pop_overdue(now) {
+            self.units.abort(&unit);
+            if limit == Limit::Lease {
+                without_lease += 1;
+                continue;
+            }
             let connector = unit.connector_name();
             let task = unit.task_number().map(TaskNumber::get);
             warn!(%unit, %connector, task, "the unit did not stop in time and is aborted; a source that cannot replay may lose records. Raise `task.shutdown.graceful.timeout.ms` if it needs longer");
-            self.units.abort(&unit);
-            self.deadlines.remove(&unit);
+        }
+
+        if without_lease > 0 {
+            warn!(
+                tasks = without_lease,
+                "source tasks are aborted, because the worker's lease has expired and another worker may take them over"
+            );
         }
     }
 

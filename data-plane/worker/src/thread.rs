@@ -1,5 +1,5 @@
-//! A dedicated thread for work that must never wait for a plugin: the control plane session, the lease timer and the
-//! admin port. Tasks share the main runtime's threads, and a CPU-bound task can occupy one for seconds.
+//! Dedicated threads for work that must never wait for a plugin: the control plane session, the reconciler and the
+//! ports. Tasks share the main runtime's threads, and a CPU-bound task can occupy one for seconds.
 
 use std::io;
 
@@ -21,21 +21,21 @@ pub fn task_runtime() -> io::Result<Runtime> {
         .build()
 }
 
-/// The session thread. Dropping it stops the thread and everything that still runs on it.
+/// A thread with its own runtime. Dropping it stops the thread and everything that still runs on it.
 #[derive(Debug)]
-pub(crate) struct SessionThread {
+pub(crate) struct DedicatedThread {
     pub(crate) runtime: Handle,
     _stop: DropGuard,
 }
 
-impl SessionThread {
-    pub(crate) fn start() -> io::Result<Self> {
+impl DedicatedThread {
+    pub(crate) fn start(name: &str) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         std::thread::Builder::new()
-            .name("session".to_owned())
+            .name(name.to_owned())
             .spawn(move || runtime.block_on(stopped.cancelled()))?;
         Ok(Self {
             runtime: handle,
