@@ -29,6 +29,12 @@ const FIRST_RETRY: Duration = Duration::from_millis(250);
 /// The maximum retry delay after `task_configs` fails.
 const MAX_RETRY: Duration = Duration::from_secs(60);
 
+/// The maximum number of tasks of one connector.
+const MAX_TASKS: usize = 10_000;
+/// How much memory copies of the connector's configuration may take as task configurations. It is twice what the
+/// control plane stores, which rejects a set of this size with advice.
+const MAX_COPIED_BYTES: usize = 64 * 1024 * 1024;
+
 /// The requests and errors that the instance raised through its context.
 #[derive(Default)]
 struct RaisedEvents {
@@ -274,7 +280,7 @@ impl ConnectorUnit {
         let autoscaled = (*self.context.requests.task_count.borrow()).or(self.context.spec.task_count);
         let wanted = autoscaled.map_or(max, |tasks| max.min(tasks as usize));
 
-        let question = self.instance.task_configs(wanted);
+        let question = self.instance.task_configs(wanted.min(self.safe_task_count()));
         let answer = match &self.context.start_trace {
             Some(trace) => trace.task_configs(question).await,
             None => question.await,
@@ -314,7 +320,23 @@ impl ConnectorUnit {
         Ok(None)
     }
 
+    /// The most task configurations to ask for. Many connectors copy their configuration `tasks.max` times, so the
+    /// number is just large enough to show that a limit would be exceeded.
+    fn safe_task_count(&self) -> usize {
+        let entries = self.config.iter();
+        let bytes: usize = entries
+            .map(|(key, value)| key.len() + value.map_or(0, str::len))
+            .sum();
+        MAX_TASKS.min(MAX_COPIED_BYTES / bytes.max(1)) + 1
+    }
+
     fn check_count(&self, count: usize, max: usize) -> Result<()> {
+        if count > MAX_TASKS {
+            return Err(ConnectorError::config(format!(
+                "`tasks.max` is {max}, and the connector would run more than {MAX_TASKS} tasks, which is the limit: lower \
+                 `tasks.max`. A sink can use at most one task for each partition of its topics"
+            )));
+        }
         if count <= max {
             return Ok(());
         }

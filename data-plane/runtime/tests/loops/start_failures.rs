@@ -208,3 +208,17 @@ async fn a_running_sink_generates_the_requested_number_of_tasks_up_to_tasks_max(
     assert_eq!(harness.script.with(|s| s.starts), 1);
     harness.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn connector_fails_instead_of_generating_billions_of_tasks() {
+    let mut harness = Harness::new("start-unbounded");
+    let extra = [("topics", "in"), ("tasks.max", "2147483647")];
+    harness.start_unit(harness.connector(), "test.ListSinkConnector", &extra);
+
+    harness.until("the connector fails", Harness::has_trace).await;
+
+    let trace = harness.trace();
+    assert!(trace.contains("lower `tasks.max`"), "{trace}");
+    assert!(harness.seen.task_configs.lock().unwrap().is_empty());
+    harness.stop().await;
+}
