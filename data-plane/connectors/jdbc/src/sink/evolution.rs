@@ -14,6 +14,7 @@ use super::cell::Kind;
 use super::ddl::Ddl;
 use super::key_mark;
 use super::layout::{Field, Layout};
+use super::locks;
 use super::settings::{InsertMode, SinkSettings};
 use super::store::{Fallback, Store, TableColumn, TableFacts, UniqueKey};
 use super::writer::{self, Pass};
@@ -267,10 +268,10 @@ pub(crate) async fn lock(
     table: &TableId,
 ) -> Result<Lock, DbError> {
     let database = settings.database();
-    let limit = settings
-        .lock_timeouts
-        .alteration_wait(table)
-        .sql(&settings.connection);
+    let limit = locks::limits(
+        settings.lock_timeouts.alteration_wait(table),
+        &settings.connection,
+    );
 
     if database == Database::Postgres {
         // The conversion of existing values uses the transaction's time zone.
@@ -293,7 +294,7 @@ pub(crate) async fn lock(
         return Err(DbError::Busy("another task is altering a table".into()));
     }
     Ok(Lock {
-        unlock: format!("DO RELEASE_LOCK({MYSQL_LOCK})"),
+        unlock: locks::release(&format!("DO RELEASE_LOCK({MYSQL_LOCK})"), &settings.connection),
     })
 }
 

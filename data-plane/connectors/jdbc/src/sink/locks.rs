@@ -1,9 +1,11 @@
-//! Decides how the sink retries a table that another session has locked.
+//! Limits the sink's own locks, and decides how it retries a table that another session has locked.
 
 use std::collections::HashMap;
 
+use towpath_sql_client::connection::Connection;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::locks::IdleLimit;
 pub(crate) use towpath_sql_client::locks::{LockWait, is_timeout};
 use towpath_sql_client::table::TableId;
 
@@ -14,6 +16,16 @@ const FIRST_LONG_WAIT_AFTER: u32 = 4;
 const FIRST_LONG_WAIT_SECONDS: u32 = 5;
 /// Limits the wait to 40 seconds, far below the default of `max.poll.interval.ms`.
 const MAX_WAIT_FACTOR: u32 = 8;
+
+/// Returns the statements that limit the wait for locks, and how long an idle session keeps them.
+pub(crate) fn limits(wait: LockWait, connection: &Connection) -> String {
+    wait.sql(connection) + &IdleLimit::new(connection).set
+}
+
+/// Returns the request for `statement`, which releases the locks that were taken under [`limits`].
+pub(crate) fn release(statement: &str, connection: &Connection) -> String {
+    IdleLimit::new(connection).lift + statement
+}
 
 /// Counts each table's consecutive lock timeouts, to decide how long the next attempt waits. A brief wait never
 /// succeeds while queries overlap, so some attempts wait longer. Most attempts stay brief, because behind an idle

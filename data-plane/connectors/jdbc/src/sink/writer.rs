@@ -82,7 +82,7 @@ pub(crate) async fn begin(
     begin_with(store, database, zone, pass, "").await
 }
 
-/// Like [`begin`], and sends the statements of `LockWait::sql` in the same request.
+/// Like [`begin`], and sends the statements of `locks::limits` in the same request.
 pub(crate) async fn begin_with(
     store: &mut dyn Store,
     database: Database,

@@ -175,3 +175,50 @@ async fn locked_parent_table_is_not_overtaken_by_its_children() {
     }))
     .await;
 }
+
+#[tokio::test]
+async fn server_frees_the_locks_of_a_frozen_task() {
+    join_all(servers().await.map(|db| async move {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, 'old')")
+            .await;
+        let mut sink = Sink::start(&db.url(), &UPSERT).await;
+        let records = sink.rows("t", &names(), &[name(1, "frozen")]);
+        let transaction = db.begin("SELECT * FROM t FOR UPDATE").await;
+
+        // The task is no longer polled once the server has its statement, so it never commits.
+        let mut put = Box::pin(sink.task.put(&records));
+        tokio::select! {
+            ended = &mut put => panic!("the row is locked: {ended:?}"),
+            seen = wait_until("the write", DEADLINE, || is_writing(&db)) => seen.unwrap(),
+        }
+        drop(transaction);
+        wait_until("the write to end", DEADLINE, || async { !is_writing(&db).await })
+            .await
+            .unwrap();
+
+        let successor = db.run("UPDATE t SET name = 'successor'");
+        tokio::time::timeout(Duration::from_mins(2), successor)
+            .await
+            .unwrap();
+        assert_eq!(rows(&db, "id, name").await, ["1 successor"]);
+
+        // The server has rolled the batch back, so the task must write it again.
+        if put.await.is_err() {
+            sink.put(&records).await;
+        }
+        assert_eq!(rows(&db, "id, name").await, ["1 frozen"]);
+    }))
+    .await;
+}
+
+async fn is_writing(db: &AnyDatabase) -> bool {
+    let sql = match db {
+        AnyDatabase::MariaDb(_) => {
+            "SELECT state FROM information_schema.processlist WHERE db = DATABASE() AND info LIKE 'INSERT%'"
+        }
+        _ => {
+            "SELECT state FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+        }
+    };
+    !db.texts(sql).await.is_empty()
+}

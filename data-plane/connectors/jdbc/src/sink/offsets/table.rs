@@ -14,7 +14,7 @@ use towpath_sql_client::keys::OFFSETS_TABLE;
 use towpath_sql_client::stored::{FENCED, PLAIN, stored_name};
 use towpath_sql_client::table::{self, TableId};
 
-use crate::sink::locks::LockWait;
+use crate::sink::locks::{self, LockWait};
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::Store;
 use crate::table_list::{join, parse_list};
@@ -49,6 +49,8 @@ pub(super) struct OffsetsTable {
     name: String,
     connector: String,
     lock_limit: String,
+    /// The statements that commit a write transaction.
+    commit: String,
     /// The [`CHECK_COLUMNS`] that the table lacked when it was last inspected.
     missing_columns: Vec<&'static str>,
     alter_failed_at: Option<Instant>,
@@ -69,6 +71,7 @@ impl OffsetsTable {
             id,
             connector: stored_name(connector),
             lock_limit: LockWait::Alteration.sql(&settings.connection),
+            commit: locks::release("COMMIT", &settings.connection),
             missing_columns: CHECK_COLUMNS.to_vec(),
             alter_failed_at: None,
         }))
@@ -262,7 +265,7 @@ impl OffsetsTable {
     /// Like [`Self::write`], and commits the open transaction in the same request.
     pub(super) async fn write_and_commit(&self, store: &mut dyn Store, rows: &Rows) -> Result<(), DbError> {
         store
-            .run(&format!("{}; COMMIT", self.upsert_sql(rows, None)))
+            .run(&format!("{}; {}", self.upsert_sql(rows, None), self.commit))
             .await
     }
 

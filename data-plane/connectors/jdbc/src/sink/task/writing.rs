@@ -48,7 +48,9 @@ impl Started {
             return written;
         }
         if written.is_err()
-            && let Err(error) = store.run("ROLLBACK").await
+            && let Err(error) = store
+                .run(&locks::release("ROLLBACK", &self.settings.connection))
+                .await
             && error.remedy() == Remedy::Reconnect
         {
             if matches!(written, Err(BatchError::Db(_))) {
@@ -123,7 +125,9 @@ impl Started {
                 },
             }
 
-            store.run("ROLLBACK").await?;
+            store
+                .run(&locks::release("ROLLBACK", &self.settings.connection))
+                .await?;
             // Refresh after a rejected row too, so that no record is rejected because of an outdated column type.
             self.forget_tables();
             self.confirm_positions(store, records).await?;
@@ -340,7 +344,7 @@ impl Started {
             settings.database(),
             settings.clocks.zone,
             pass,
-            &wait.sql(&settings.connection),
+            &locks::limits(wait, &settings.connection),
         )
         .await
     }
@@ -502,7 +506,9 @@ impl Started {
         }
 
         let Some(offsets) = &mut self.offsets else {
-            return Ok(store.run("COMMIT").await?);
+            return Ok(store
+                .run(&locks::release("COMMIT", &self.settings.connection))
+                .await?);
         };
 
         // Watch the tables only in upsert mode. Other sinks append records to tables that their users may drop on
