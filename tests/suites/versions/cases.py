@@ -96,9 +96,11 @@ def check_copy(source: str, servers: Servers, cluster: Cluster, folder: Path) ->
     targets = tuple(engine for engine in TARGETS if engine in servers.names and engine not in refused)
     if not targets:
         raise CheckError(f"no server of this round can be the target of a copy from {source}")
+    # MySQL's changes write a zero date, which parks its table in another engine unless a rule handles it.
+    casts = () if source == POSTGRES else ("date=null",)
     folder.mkdir()
     with ExitStack() as cleanup:
-        copy = Copy(servers, cluster, folder, cleanup, Ends(source, targets))
+        copy = Copy(servers, cluster, folder, cleanup, Ends(source, targets, casts=casts))
         if source == POSTGRES and isinstance(copy.targets[0], PostgresTarget):
             copy.targets[0].execute("CREATE EXTENSION hstore")
         execute(copy, *script(source, "tables"), *CHILD_TABLE)
