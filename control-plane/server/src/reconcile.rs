@@ -128,7 +128,8 @@ impl Reconciler {
 
     fn notice_leadership(&mut self) {
         let metrics = self.metrics.borrow_and_update();
-        let (own_term, is_leader) = (metrics.own_term(), metrics.is_leader());
+        let own_term = metrics.own_term();
+        let is_leader = metrics.is_leader();
         drop(metrics);
         let is_same_term = std::mem::replace(&mut self.own_term, own_term) == own_term;
         let was_leader = std::mem::replace(&mut self.is_leader, is_leader);

@@ -129,7 +129,8 @@ impl Reconciler {
         let mut is_leaving = false;
         loop {
             if !is_leaving && stop.is_cancelled() {
-                (is_leaving, may_differ) = (true, true);
+                is_leaving = true;
+                may_differ = true;
             }
             let awaits_note = is_leaving && !self.departure.noted.is_cancelled();
 
