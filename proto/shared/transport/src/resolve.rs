@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 /// How long a lookup may take before the last addresses are used. It is well below the timeout of a vote.
-const PATIENCE: Duration = Duration::from_millis(100);
+const LOOKUP_WAIT: Duration = Duration::from_millis(100);
 /// A lookup that takes longer is logged.
 const SLOW: Duration = Duration::from_millis(500);
 
@@ -63,7 +63,7 @@ impl Host {
         let is_known = !state.borrow().addresses.is_empty();
         let finished = async { drop(state.wait_for(|state| state.lookup_began != Some(began)).await) };
         if is_known {
-            let _late = timeout_at(began + PATIENCE, finished).await;
+            let _late = timeout_at(began + LOOKUP_WAIT, finished).await;
         } else {
             finished.await;
         }
