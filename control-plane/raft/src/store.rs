@@ -60,7 +60,7 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
     }
 
     /// Adds a node to the group. The node receives the state first, and becomes a voter once it has caught up. Adding
-    /// an existing member does nothing. Leader only.
+    /// an existing voter does nothing, but fails if that voter does not answer. Leader only.
     async fn add_member(&self, node: NodeId, member: Member) -> Result<(), StoreError> {
         let _ = member;
         Err(StoreError::Alone { node })
