@@ -20,13 +20,13 @@ use towpath_types::SettingError;
 
 use crate::printer::Printer;
 
-const CA: &str = "ca.pem";
-const CA_KEY: &str = "ca.key";
-const CRL: &str = "crl.pem";
+pub(crate) const CA: &str = "ca.pem";
+pub(crate) const CA_KEY: &str = "ca.key";
+pub(crate) const CRL: &str = "crl.pem";
 const STARTER_SET: [&str; 5] = ["node:1", "node:2", "node:3", "worker:w1", "user:admin"];
 const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
-const PUBLIC: u32 = 0o644;
-const SECRET: u32 = 0o600;
+pub(crate) const PUBLIC: u32 = 0o644;
+pub(crate) const SECRET: u32 = 0o600;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
@@ -158,20 +158,7 @@ fn issue(args: &CertsArgs, printer: &mut Printer) -> Result<(), CertsError> {
         dir.join(name.replace(|c: char| !c.is_alphanumeric() && !"._@".contains(c), "-") + ".pem")
     };
 
-    if !dir.join(CA).exists() && !dir.join(CA_KEY).exists() {
-        std::fs::create_dir_all(dir).map_err(|source| CertsError::Write(dir.clone(), source))?;
-        let authority = Authority::generate()?;
-        for (name, text, mode) in [
-            (CA_KEY, authority.key_pem(), SECRET),
-            (CA, authority.certificate_pem(), PUBLIC),
-            (CRL, authority.empty_revocation_list()?, PUBLIC),
-        ] {
-            write(&dir.join(name), &text, mode)?;
-            printer.line(&dir.join(name).display().to_string());
-        }
-    }
-
-    let authority = open(dir)?;
+    let authority = open_or_create(dir, |file| printer.line(&file.display().to_string()))?;
     for name in &args.names {
         let file = file_of(name);
         let mut request = args.validity.request(name);
@@ -213,6 +200,24 @@ async fn join(dir: &Path, args: &JoinArgs) -> Result<(), CertsError> {
     write(&args.out, &format!("{certificate}{}", key.to_pem()), SECRET)
 }
 
+/// Opens the authority in `dir`. If there is none, creates it, and passes each new file to `created`.
+pub(crate) fn open_or_create(dir: &Path, mut created: impl FnMut(&Path)) -> Result<Authority, CertsError> {
+    if !dir.join(CA).exists() && !dir.join(CA_KEY).exists() {
+        std::fs::create_dir_all(dir).map_err(|source| CertsError::Write(dir.to_owned(), source))?;
+        let authority = Authority::generate()?;
+        for (name, text, mode) in [
+            (CA_KEY, authority.key_pem(), SECRET),
+            (CA, authority.certificate_pem(), PUBLIC),
+            (CRL, authority.empty_revocation_list()?, PUBLIC),
+        ] {
+            write(&dir.join(name), &text, mode)?;
+            created(&dir.join(name));
+        }
+    }
+
+    Ok(open(dir)?)
+}
+
 fn open(dir: &Path) -> Result<Authority, SettingError> {
     Authority::open(&in_folder(dir, CA), &in_folder(dir, CA_KEY))
 }
@@ -222,7 +227,7 @@ fn in_folder(dir: &Path, name: &str) -> PemFile {
 }
 
 /// Writes a file atomically, because running processes reload these files.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
+pub(crate) fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     let replace = || -> io::Result<()> {
         let mut file = temp_file_next_to(path)?;
         file.write_all(text.as_bytes())?;
