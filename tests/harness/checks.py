@@ -26,7 +26,7 @@ def expect(what: str, actual: object, expected: object) -> None:
         raise CheckError(f"{what}: expected {expected}, but found {actual}")
 
 
-def eventually[T](what: str, probe: Callable[[], T]) -> T:
+def eventually[T](what: str, probe: Callable[[], T], seconds: int = DEADLINE) -> T:
     """Returns the first true result of `probe`, which may fail until then."""
     results: list[T] = []
     last_error = ""
@@ -40,8 +40,8 @@ def eventually[T](what: str, probe: Callable[[], T]) -> T:
             last_error = f"; the last error was: {error}"
         return bool(results)
 
-    if not wait_until(has_result, DEADLINE):
-        raise CheckError(f"waited {DEADLINE} s for {what}{last_error}")
+    if not wait_until(has_result, seconds):
+        raise CheckError(f"waited {seconds} s for {what}{last_error}")
     return results[0]
 
 

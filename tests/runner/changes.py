@@ -51,7 +51,7 @@ def parse_change(arguments: Sequence[str]) -> Change:
 def changed_suites(base: str | None, suites: Suites) -> list[str]:
     if not base:
         print("selecting every suite, because this clone has fewer than 40 earlier commits", file=sys.stderr)
-        return ["unit", *suites.named]
+        return ["unit", *suites.selectable]
 
     changed = processes.output("git", "diff", "--name-only", "--no-renames", base, "--")
     untracked = processes.output("git", "ls-files", "--others", "--exclude-standard")

@@ -26,6 +26,7 @@ PRINTING_OPTIONS = {
     "convergence": {"--help", "--print"},
     "versions": {"--help", "--print"},
     "image": {"--help"},
+    "kubernetes": {"--help"},
     "soak": {"--help"},
     "upgrade": {"--help"},
 }

@@ -27,7 +27,11 @@ def has_option(arguments: Sequence[str], option: str, value: str) -> bool:
     return f"{option} {value}" in " ".join(arguments).replace("=", " ")
 
 
-def kubernetes(_session: Session, _arguments: Sequence[str]) -> bool:
+def names_old_programs(arguments: Sequence[str]) -> bool:
+    return any(word.partition("=")[0] == "--from" for word in arguments)
+
+
+def chart(_session: Session, _arguments: Sequence[str]) -> bool:
     if not services.are_available(
         "the Helm chart and the Kubernetes config providers", "kubernetes", "kafka"
     ):
@@ -144,7 +148,7 @@ def upgrade(_session: Session, arguments: Sequence[str]) -> bool:
     if not services.are_available("the upgrade test", "python", "kafka", "postgres", "mariadb", "clickhouse"):
         return True
 
-    if not any(word.partition("=")[0] == "--from" for word in arguments):
+    if not names_old_programs(arguments):
         old = previous_release.programs()
         if not old:
             services.note_not_run(f"the upgrade test, because this clone lacks {previous_release.COMMIT}")
@@ -189,9 +193,42 @@ def image(_session: Session, arguments: Sequence[str]) -> bool:
         return run_python("image", [*options, *arguments])
 
 
+def missing_for_pods() -> str | None:
+    """Returns what this machine lacks to be a Kubernetes node."""
+    if not processes.is_root():
+        return "root, for namespaces and cgroups"
+    if not Path("/sys/fs/cgroup/memory").is_dir():
+        return "cgroup v1"
+    if not Path("/proc/sys/net/bridge").is_dir():
+        return "the kernel module br_netfilter"
+    return None
+
+
+def kubernetes(_session: Session, arguments: Sequence[str]) -> bool:
+    if missing := missing_for_pods():
+        services.note_not_run(f"the Kubernetes test, which needs {missing}")
+        return True
+
+    # The cluster has no route out, so everything is downloaded first.
+    needs = ["python", "kubelet", "docker", "kafka"]
+    if any(word.startswith("--strimzi") for word in arguments):
+        needs += ["mysql", "elasticsearch"]
+    if not services.are_available("the Kubernetes test", *needs):
+        return True
+    if not shell.call("need_command", "debootstrap", "debootstrap", "eatmydata"):
+        return False
+
+    if not names_old_programs(arguments) and (old := previous_release.programs()):
+        arguments = [f"--from={old}", *arguments]
+
+    program = [*services.PYTHON_MODULE, python_module("kubernetes")]
+    return processes.run(services.SERVICES, "kubelet-tool", *program, *arguments)
+
+
 PROGRAMS: dict[str, Callable[[Session, Sequence[str]], bool]] = {
     "applications": applications,
     "behavior": behavior,
+    "chart": chart,
     "cluster": cluster,
     "convergence": convergence,
     "image": image,

@@ -73,6 +73,8 @@ class Suites:
         self.table = table
         self.targets = targets
         self.named = table.suite_names()
+        # The suites that `tests/run changed` may select.
+        self.selectable = [name for name in self.named if table.getboolean(name, "changed", fallback=True)]
 
     def lines(self, suites: Sequence[str], key: str) -> list[str]:
         texts = (self.table.get(suite, key, fallback="") for suite in suites)
@@ -122,12 +124,12 @@ class Suites:
             module = e2e_module(Path(path))
             # A module without tests is a fixture, which any test may use.
             modules = [module, *sorted(e2e_importers(module))]
-            return unique(name for each in modules for name in self.with_module(each) or self.named)
+            return unique(name for each in modules for name in self.with_module(each) or self.selectable)
         for patterns, names in self.table["paths"].items():
             if any(fnmatchcase(path, pattern) for pattern in patterns.split()):
                 listed = names.split()
-                return unique([*listed[:-1], *self.named]) if listed[-1:] == [OTHERS] else listed
-        return self.named
+                return unique([*listed[:-1], *self.selectable]) if listed[-1:] == [OTHERS] else listed
+        return self.selectable
 
     def for_change(self, paths: Iterable[str]) -> list[str]:
         """The changed crates' own tests, then the suites, the most affected first."""
@@ -139,7 +141,7 @@ class Suites:
                 crates.add(max(owners, key=lambda target: len(target.folder)).crate)
             names = self.for_file(path)
             weights.update(names)
-            if names and names != self.named:
+            if names and names != self.selectable:
                 weights[names[0]] += OWN_SUITE_WEIGHT
         return [f"unit:{crate}" for crate in sorted(crates)] + [name for name, _ in weights.most_common()]
 
@@ -155,15 +157,15 @@ class Suites:
                 yield f"{test} belongs to no named suite: add its module to a suite's `e2e`"
 
         for name in ["default", *self.named]:
-            for key in set(self.table[name]) - {"crates", "e2e", "runs", "fetch"}:
-                yield f"[{name}] has the unknown key `{key}`: use crates, e2e, runs or fetch"
+            for key in set(self.table[name]) - {"crates", "e2e", "runs", "fetch", "changed"}:
+                yield f"[{name}] has the unknown key `{key}`: use crates, e2e, runs, fetch or changed"
             for prefix in self.words([name], "e2e"):
                 if not any(test.startswith(prefix) for test in e2e_tests):
                     yield f"[{name}] lists {prefix}, which matches no test: correct or remove it"
 
         for patterns, names in self.table["paths"].items():
-            for name in set(names.split()) - {*self.named, OTHERS}:
-                yield f"[paths] names the unknown suite {name}: correct or remove it"
+            for name in set(names.split()) - {*self.selectable, OTHERS}:
+                yield f"[paths] names {name}, which is no suite or has `changed = no`: correct or remove it"
             for pattern in patterns.split():
                 if files and not any(fnmatchcase(file, pattern) for file in files):
                     yield f"[paths] lists {pattern}, which matches no file: correct or remove it"

@@ -22,6 +22,8 @@ runs =
     behavior
     # A comment.
     oracle --seed 1
+[slow]
+changed = no
 [ui]
 e2e = page::
 [other]
@@ -42,7 +44,7 @@ class SuitesTest(unittest.TestCase):
         self.assertEqual(select(["db/a.rs", "db/wire/a.rs"]), ["unit:db", "unit:wire", "db", "ui"])
         self.assertEqual(select(["tests/e2e/tests/e2e/page/form.rs"]), ["unit:towpath-e2e", "ui"])
 
-    def test_unknown_file_or_shared_fixture_selects_every_suite(self) -> None:
+    def test_unknown_file_or_shared_fixture_selects_every_suite_that_allows_it(self) -> None:
         for path in ["Cargo.lock", "tests/e2e/tests/e2e/cluster.rs"]:
             self.assertEqual(Suites(Table(TABLE), TARGETS).for_file(path), ["db", "ui", "other"])
 
@@ -69,6 +71,7 @@ class SuitesTest(unittest.TestCase):
             (TABLE, TARGETS, TESTS, FILES[1:], "README.md"),
             (TABLE + "run = behavior", TARGETS, TESTS, FILES, "`run`"),
             (TABLE.replace("ui db", "gui db"), TARGETS, TESTS, FILES, "gui"),
+            (TABLE.replace("ui db", "slow db"), TARGETS, TESTS, FILES, "slow"),
         ]:
             [problem] = Suites(Table(table), targets).problems(tests, files)
             self.assertIn(named, problem)

@@ -1,0 +1,1 @@
+"""The Kubernetes test: operates the Helm chart on a cluster of one node, while records flow."""

@@ -1,0 +1,1 @@
+"""A Kubernetes cluster of one node that runs real pods, in private namespaces and without a route out."""

@@ -1,0 +1,23 @@
+"""What the command line passes to the process in the sandbox."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+
+@dataclass(frozen=True)
+class Options:
+    steps: list[str]
+    programs: Path
+    chart: Path
+    strimzi: Path | None
+    logs: Path
+    # Deleted after the test.
+    scratch: Path
+
+    @property
+    def images(self) -> Path:
+        return self.scratch / "images.tar"
+
+    @property
+    def previous_checkout(self) -> Path:
+        return self.scratch / "previous"
