@@ -38,11 +38,11 @@ const CONVERGENCE_MS: Millis = 25_000;
 /// takes to stop, plus the time to commit that.
 const DRAINED_UNIT_MS: Millis = 1_200;
 const LOOK_MS: Millis = 250;
-/// How long a layout must stay unchanged to count as at rest. This outlasts a cooldown, the next check of the balance,
-/// and the autoscaler's windows.
-const REST_MS: Millis = 12_000;
+/// For how many rounds of measurement a layout must stay unchanged to count as at rest. This outlasts a cooldown, the next
+/// check of the balance, and the autoscaler's windows. The leader counts rounds too, and slow responses prolong them.
+const REST_ROUNDS: usize = 48;
 /// The time allowed for coming to rest: a sink may try each number of tasks in turn, and each change may cause moves.
-const REST_DEADLINE_MS: Millis = 120_000;
+const REST_DEADLINE_MS: Millis = 132_000;
 /// The number of recent events kept for violation reports.
 const TRAIL: usize = 60;
 
@@ -56,6 +56,8 @@ pub(crate) struct World {
     living: LiveProcesses,
     pub(crate) links: BTreeMap<LinkId, Link>,
     last_link: LinkId,
+    /// How often a leader has asked a worker for its usage.
+    measurements: usize,
     users: Users,
     /// Workers waiting for their departure to be acknowledged, by request number.
     departures: BTreeMap<u64, (usize, u64)>,
@@ -112,6 +114,7 @@ impl World {
             living,
             links: BTreeMap::new(),
             last_link: 0,
+            measurements: 0,
             tasks,
             is_healed: false,
             stale_runs: StaleRuns::default(),
@@ -238,15 +241,16 @@ impl World {
     async fn come_to_rest(&mut self) -> Result<(), Violation> {
         let deadline = self.now() + REST_DEADLINE_MS;
         let mut layout = None;
-        let mut since = self.now();
-        while self.now() < since + REST_MS {
+        let mut since = self.measurements;
+        while self.measurements < since + REST_ROUNDS * self.workers.len() {
             self.until(self.now() + LOOK_MS).await?;
             let newest = Some(lock(&self.group).newest().layout_revision());
             if std::mem::replace(&mut layout, newest) != newest {
-                since = self.now();
+                since = self.measurements;
             }
-            if since > deadline {
-                return Err(self.violation("tasks still move or scale under a steady load".to_owned()));
+            if self.now() > deadline {
+                let what = "tasks still move or scale under a steady load, or it is not measured";
+                return Err(self.violation(what.to_owned()));
             }
         }
 

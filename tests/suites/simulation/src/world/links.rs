@@ -4,6 +4,8 @@
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use towpath_wire::v1;
+use towpath_wire::v1::control_message::Message;
+use towpath_wire::v1::worker_request::Request;
 
 use super::World;
 use crate::agenda::{Actor, Event, LinkId, Millis};
@@ -90,6 +92,12 @@ impl World {
     }
 
     pub(super) fn carry_to_worker(&mut self, id: LinkId, message: v1::ControlMessage) {
+        if let Some(Message::Request(asked)) = &message.message
+            && let Some(Request::MeasureUsage(_)) = asked.request
+        {
+            self.measurements += 1;
+        }
+
         let now = self.now();
         if let Some(link) = self.links.get_mut(&id) {
             link.to_worker_at = link.to_worker_at.max(now + link.delay());
