@@ -39,7 +39,7 @@ pub(crate) use oidc::{Authorization, Callback};
 pub(crate) use permit::{AuditTrail, Permit};
 pub(crate) use roles::Role;
 pub(crate) use rule::{Need, Port, Probe, RequestedAction, Rule, Target};
-pub use secrets::{hash_password, new_token};
+pub use secrets::{hash_password, hash_token, new_token};
 pub(crate) use session_error::SessionError;
 
 #[derive(Debug)]

@@ -57,8 +57,13 @@ pub fn hash_password(password: &str) -> String {
 /// Generates a random bearer token. Returns it with its hash for the `token` field of an access file.
 pub fn new_token() -> (String, String) {
     let token = format!("towpath_{}", URL_SAFE_NO_PAD.encode(random_bytes::<32>()));
-    let hash = format!("{TOKEN_PREFIX}{}", TokenHash::from_token(&token).0);
+    let hash = hash_token(&token);
     (token, hash)
+}
+
+/// Hashes a bearer token for the `token` field of an access file.
+pub fn hash_token(token: &str) -> String {
+    format!("{TOKEN_PREFIX}{}", TokenHash::from_token(token).0)
 }
 
 /// Returns a digest that identifies `bytes` without revealing them.
