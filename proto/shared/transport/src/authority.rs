@@ -8,6 +8,7 @@ use rcgen::{
     RevokedCertParams, SerialNumber, SignatureAlgorithm,
 };
 use ring::{hkdf, hmac};
+use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use towpath_types::SettingError;
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
@@ -78,11 +79,14 @@ impl PrivateKey {
 
 impl Authority {
     pub fn generate() -> Result<Self, AuthorityError> {
+        Self::expiring_at(unix_seconds() + LIFETIME_SECONDS)
+    }
+
+    /// Generates an authority that expires at this time, in seconds since the Unix epoch.
+    pub fn expiring_at(expires: u64) -> Result<Self, AuthorityError> {
         // Use a unique name, so that both authorities can be trusted during a CA rotation.
-        let params = own_params(&format!(
-            "{NAME_PREFIX}{:08x}",
-            u32::from_be_bytes(random_bytes())
-        ));
+        let name = format!("{NAME_PREFIX}{:08x}", u32::from_be_bytes(random_bytes()));
+        let params = authority_params(&name, expires);
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.self_signed(&key)?.der().clone();
         Ok(Self {
@@ -93,23 +97,29 @@ impl Authority {
 
     /// Opens an authority created by [`Self::generate`]. `certificates` may also contain other authorities.
     pub fn open(certificates: &PemFile, key_file: &PemFile) -> Result<Self, SettingError> {
-        let foreign = || key_file.error("is not the key of a trusted authority made by `towpath certs`");
         let key: PrivateKeyDer<'_> = key_file.read("an unencrypted private key")?.remove(0);
-        let key = KeyPair::try_from(&key).map_err(|_| foreign())?;
+        Self::find(certificates.read("a certificate")?, &key)
+            .ok_or_else(|| key_file.error("is not the key of a trusted authority made by `towpath certs`"))
+    }
+
+    /// As [`Self::open`], from the files' contents. Returns `None` if the key belongs to no such authority.
+    pub fn from_pem(certificates: &str, key: &str) -> Option<Self> {
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).ok()?;
+        let certificates = CertificateDer::pem_slice_iter(certificates.as_bytes());
+        Self::find(certificates.flatten().collect(), &key)
+    }
+
+    fn find(certificates: Vec<CertificateDer<'static>>, key: &PrivateKeyDer<'_>) -> Option<Self> {
+        let key = KeyPair::try_from(key).ok()?;
         let has_key = |certificate: &CertificateDer<'_>| {
             parse_x509_certificate(certificate).is_ok_and(|(_, parsed)| {
                 *parsed.public_key().subject_public_key.data == *key.public_key_raw()
             })
         };
-        let certificate = certificates
-            .read("a certificate")?
-            .into_iter()
-            .find(has_key)
-            .ok_or_else(foreign)?;
-        let name = common_name(&certificate)
-            .filter(|name| name.starts_with(NAME_PREFIX))
-            .ok_or_else(foreign)?;
-        Ok(Self {
+
+        let certificate = certificates.into_iter().find(has_key)?;
+        let name = common_name(&certificate).filter(|name| name.starts_with(NAME_PREFIX))?;
+        Some(Self {
             issuer: Issuer::new(own_params(&name), key),
             certificate,
         })
@@ -249,7 +259,11 @@ impl Authority {
 }
 
 fn own_params(name: &str) -> CertificateParams {
-    let mut params = params(name, unix_seconds() + LIFETIME_SECONDS);
+    authority_params(name, unix_seconds() + LIFETIME_SECONDS)
+}
+
+fn authority_params(name: &str, expires: u64) -> CertificateParams {
+    let mut params = params(name, expires);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
@@ -266,7 +280,7 @@ fn params(name: &str, expires: u64) -> CertificateParams {
     params
 }
 
-fn to_pem(label: &str, der: &[u8]) -> String {
+pub(crate) fn to_pem(label: &str, der: &[u8]) -> String {
     let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
     pem::encode_config(&pem::Pem::new(label, der), config)
 }

@@ -1,7 +1,6 @@
 //! Builds rustls configurations from certificates, keys and revocation lists.
 
 use std::cmp::Reverse;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
@@ -15,9 +14,8 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use towpath_config_files::text;
 use towpath_types::SettingError;
-use x509_parser::extensions::GeneralName;
 
-use crate::{Reloading, Subject};
+use crate::{ParsedCertificate, Reloading, Subject};
 
 /// Whether a server asks its clients for a certificate. A certificate that is presented must be valid.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -96,21 +94,9 @@ impl PemFile {
     /// The host names and addresses that the first certificate is valid for.
     pub fn read_hosts(&self) -> Result<Vec<String>, SettingError> {
         let der: CertificateDer<'_> = self.read("a certificate")?.remove(0);
-        let damaged = || self.error("holds a certificate that cannot be read");
-        let (_, parsed) = x509_parser::parse_x509_certificate(&der).map_err(|_| damaged())?;
-        let extension = parsed.subject_alternative_name().map_err(|_| damaged())?;
-        let names = extension
-            .iter()
-            .flat_map(|extension| &extension.value.general_names);
-        let host = |name: &GeneralName<'_>| match *name {
-            GeneralName::DNSName(name) => Some(name.to_owned()),
-            GeneralName::IPAddress(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d]).to_string()),
-            GeneralName::IPAddress(bytes) => {
-                Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_string())
-            }
-            _ => None,
-        };
-        Ok(names.filter_map(host).collect())
+        let parsed = ParsedCertificate::from_der(&der);
+        let parsed = parsed.ok_or_else(|| self.error("holds a certificate that cannot be read"))?;
+        Ok(parsed.hosts)
     }
 
     /// Reads the file's items, and fails if there are none. `what` describes the expected item in errors.
