@@ -1,6 +1,8 @@
 //! `towpath certs`: a certificate authority (CA) stored in a directory. Each certificate is one PEM file that includes
 //! its key.
 
+mod kubernetes;
+
 use std::fs::Permissions;
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -79,6 +81,9 @@ enum Command {
     /// Generates a key on this machine and exchanges a join token for its certificate. Needs only ca.pem in the
     /// directory
     Join(JoinArgs),
+    /// Fills the Secrets of a Helm release with certificates and an admin token, and keeps renewing the certificates.
+    /// The chart runs this command
+    Kubernetes(kubernetes::KubernetesArgs),
 }
 
 #[derive(Debug, Args)]
@@ -107,6 +112,8 @@ pub(crate) enum CertsError {
     Request(#[from] reqwest::Error),
     #[error("the cluster issued no certificate: {0}")]
     Refused(String),
+    #[error(transparent)]
+    Kubernetes(#[from] kubernetes::KubernetesError),
 }
 
 pub(crate) async fn run(args: CertsArgs, printer: &mut Printer) -> Result<(), CertsError> {
@@ -133,6 +140,7 @@ pub(crate) async fn run(args: CertsArgs, printer: &mut Printer) -> Result<(), Ce
             join(dir, args).await?;
             printer.line(&args.out.display().to_string());
         }
+        Some(Command::Kubernetes(args)) => kubernetes::run(args).await?,
     }
     Ok(())
 }

@@ -1,9 +1,9 @@
-//! A blocking client for the one API call that the providers need.
+//! A blocking client that reads or patches one object.
 
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
-use reqwest::header::{ACCEPT, AUTHORIZATION};
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder, StatusCode};
 use serde_json::Value;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -50,13 +50,33 @@ impl Api {
     }
 
     fn request(&self, object: &ObjectName) -> Result<Data> {
+        let (status, body) = self.send(object, None)?;
+        if status != StatusCode::OK {
+            return Err(status_error(object, status, &body));
+        }
+
+        let server = self.settings.server()?;
+        let data = object.kind.parse_data(&body);
+        data.ok_or_else(|| {
+            ConnectorError::config(format!("the response from {server} is not such an object"))
+        })
+    }
+
+    /// Reads the object, or applies a JSON merge patch to it. Returns the response's status and body.
+    pub(crate) fn send(&self, object: &ObjectName, patch: Option<&Value>) -> Result<(StatusCode, Vec<u8>)> {
         let server = self.settings.server()?;
         let authorization = self.settings.authorization()?;
         let (client, runtime) = self.connect()?;
 
-        let mut request = client
-            .get(format!("{server}{}", object.url_path()))
-            .header(ACCEPT, "application/json");
+        let url = format!("{server}{}", object.url_path());
+        let request = match patch {
+            None => client.get(url),
+            Some(patch) => client
+                .patch(format!("{url}?fieldManager=towpath"))
+                .header(CONTENT_TYPE, "application/merge-patch+json")
+                .body(patch.to_string()),
+        };
+        let mut request = request.header(ACCEPT, "application/json");
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
@@ -66,18 +86,10 @@ impl Api {
         let response = receiver
             .recv()
             .map_err(|_| ConnectorError::retriable("the request was cancelled"))?;
-        let (status, body) = response.map_err(|cause| {
+        response.map_err(|cause| {
             let failure = FailureKind::from_error(&cause);
             let message = format!("the Kubernetes API server at {server} {}", failure.description());
             ConnectorError::new(error_kind(failure.is_transient()), message).with_source(cause.without_url())
-        })?;
-
-        if status != StatusCode::OK {
-            return Err(status_error(object, status, &body));
-        }
-        let data = object.kind.parse_data(&body);
-        data.ok_or_else(|| {
-            ConnectorError::config(format!("the response from {server} is not such an object"))
         })
     }
 
@@ -140,12 +152,16 @@ fn error_kind(is_transient: bool) -> ErrorKind {
     }
 }
 
-fn status_error(object: &ObjectName, status: StatusCode, body: &[u8]) -> ConnectorError {
-    // Include the server's message in the error, because for a 403 it names the service account.
-    let reason = serde_json::from_slice::<Value>(body)
+/// The message of an error response, in parentheses. For a 403, it names the service account.
+pub(crate) fn server_message(body: &[u8]) -> String {
+    serde_json::from_slice::<Value>(body)
         .ok()
         .and_then(|status| Some(format!(" ({})", status["message"].as_str()?)))
-        .unwrap_or_default();
+        .unwrap_or_default()
+}
+
+fn status_error(object: &ObjectName, status: StatusCode, body: &[u8]) -> ConnectorError {
+    let reason = server_message(body);
     let message = match status {
         StatusCode::NOT_FOUND => "it does not exist".to_owned(),
         StatusCode::FORBIDDEN => format!("access is forbidden{reason}; {}", object.rbac_hint()),

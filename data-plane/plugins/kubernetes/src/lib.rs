@@ -1,9 +1,11 @@
-//! Native versions of Strimzi's config providers, which read Secrets and ConfigMaps from the Kubernetes API.
+//! Native versions of Strimzi's config providers, which read Secrets and ConfigMaps from the Kubernetes API, and a
+//! client that updates Secrets.
 
 mod api;
 mod cache;
 mod keys;
 mod object;
+mod secrets;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -19,6 +21,7 @@ use api::Api;
 use cache::Cache;
 pub use object::Kind;
 use object::ObjectName;
+pub use secrets::{Secret, SecretClient};
 pub use settings::ApiSettings;
 
 /// Resolves `${alias:namespace/name:key}` and `${alias:name:key}`. The key may be a glob pattern.
