@@ -27,12 +27,10 @@ kafka:
     secretKey: ""
 
 nodes:
-  # 1, 3 or 5. It cannot be changed after the first start.
+  # 1, 3 or 5. It can be changed at any time.
   replicas: 3
   storage: 2Gi
   storageClass: ""
-  # New node numbers for pods that have lost their volume, by ordinal: {"2": 4}.
-  replaced: {}
   env: []
   resources:
     requests: { cpu: 100m, memory: 128Mi }
@@ -90,7 +88,7 @@ backups:
   claim: ""
   # How many of the newest backups are kept.
   keep: 14
-  # With `security`: an existing Secret with the keys cert.pem (an admin's certificate and key) and ca.pem.
+  # With `security.nodeSecret`: an existing Secret with the keys cert.pem (an admin's certificate and key) and ca.pem.
   secret: ""
   # These are as for nodes.
   env: []
@@ -119,14 +117,35 @@ autoscaling:
   # The label of that metric that holds the release's name.
   releaseLabel: app_kubernetes_io_instance
 
-# Names of existing Secrets. Set both to turn on TLS and logins; without the chart's workers, only the first.
+# TLS and logins. By default, the release generates its certificates and an admin token.
 security:
-  # With the keys cert.pem, ca.pem, crl.pem and access.yaml.
+  # `false` turns off TLS and logins: anyone who can reach the nodes may do anything.
+  enabled: true
+  # `false` keeps TLS, but anyone who can reach the nodes or a worker's REST port may do anything.
+  logins: true
+  # To turn on TLS in a running release, upgrade with 1, then 2, then 3. At 1, the nodes speak both TLS and plain text.
+  # At 2, the workers and backups use TLS. At 3, the nodes require TLS and logins.
+  migrationStep: 3
+  # Merged into the generated access file, such as {users: {ann: {password: HASH, roles: [admin]}}}.
+  access: {}
+  # Instead of `access`: an existing Secret with the key access.yaml. Nodes mount all its keys at /etc/towpath-access.
+  accessSecret: ""
+  # Existing Secrets that replace the generated ones. Set both; without the chart's workers, only the first.
+  # With the keys cert.pem, ca.pem, crl.pem and, for logins, access.yaml.
   nodeSecret: ""
   # With the keys cert.pem, ca.pem and crl.pem.
   workerSecret: ""
-  # `false` keeps TLS but needs no access.yaml: anyone who can reach the nodes or a worker's REST port may do anything.
-  logins: true
+
+# The pod that generates and renews the certificates. It has the nodes' `nodeSelector` and `tolerations`.
+certificates:
+  # More names or addresses for the nodes' certificate, such as that of a load balancer.
+  hosts: []
+  # These are as for nodes.
+  env: []
+  resources:
+    requests: { cpu: 5m, memory: 32Mi }
+  podLabels: {}
+  podAnnotations: {}
 
 networkPolicy:
   enabled: true

@@ -4,10 +4,10 @@
 {{- $own := .Values.backups -}}
 export KCCTL_CONFIG=/tmp/kcctl
 cd /backups
-# Not through the Service, which has no endpoints while Kafka is down. Any node forwards to the leader.
+# Not through the Service, which keeps an unreachable node for a while. Any node forwards to the leader.
 for ordinal in {{ until (int .Values.nodes.replicas) | join " " }}; do
   node={{ .Release.Name }}-node-$ordinal.{{ include "towpath.domain" . }}:7083
-  {{- if $own.secret }}
+  {{- if eq (include "towpath.security" . | fromYaml).clients "tls" }}
   kcctl --quiet config set-context node --cluster "grpcs://$node" \
     --ca-cert /etc/towpath-security/ca.pem --client-cert /etc/towpath-security/cert.pem
   {{- else }}
@@ -30,16 +30,6 @@ has_state() {
   towpath-control-plane --export-backup /var/lib/towpath/state-check 2>/dev/null && rm /var/lib/towpath/state-check
 }
 if [ "$ordinal" = 0 ] && ! has_state; then
-  {{- if .volume }}
-  set -- "$@" --restore /restore/{{ .file }}
-  {{- else }}
-  upload=/var/lib/towpath/{{ .file }}
-  echo "this node has no readable state; waiting for a backup to be uploaded to $upload" >&2
-  trap 'exit 1' TERM
-  until [ -e "$upload" ]; do sleep 1; done
-  # If the file is invalid, the next start waits for another one.
-  mv "$upload" "$upload.used"
-  set -- "$@" --restore "$upload.used"
-  {{- end }}
+  set -- "$@" --restore {{ empty .volume | ternary "/var/lib/towpath" "/restore" }}/{{ .file }}
 fi
 {{- end }}

@@ -4,38 +4,44 @@
 {{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{- define "towpath.nodeScript" -}}
-{{- $domain := include "towpath.domain" . }}
+{{/* Pod N is node N+1. */}}
+{{- define "towpath.members" -}}
 {{- $members := list }}
 {{- range until (int .Values.nodes.replicas) }}
-{{- $members = append $members (printf "%d=%s-node-%d.%s:7084/7083" (add1 .) $.Release.Name . $domain) }}
-{{- end -}}
-pod=$(uname -n)
-ordinal=${pod##*-}
-case $ordinal in
-{{- range $ordinal, $number := .Values.nodes.replaced }}
-  {{ $ordinal }}) set -- "$@" --node-id {{ int $number }} --join {{ $.Release.Name }}.{{ $.Release.Namespace }}.svc:7083 ;;
+{{- $members = append $members (printf "%d=%s-node-%d.%s:7084/7083" (add1 .) $.Release.Name . (include "towpath.domain" $)) }}
 {{- end }}
-  *)
-    set -- "$@" --node-id $((ordinal + 1)) --initial-members {{ join "," $members }}
-    {{- if (.Values.restore).file }}
-    {{- include "towpath.restoreScript" .Values.restore | nindent 4 }}
-    {{- end }}
-    ;;
-esac
-# Listen for peers on the interfaces that the image chooses for gRPC.
-exec towpath-control-plane --peer-address "${TOWPATH_GRPC_ADDRESS%:*}:7084" --advertised-host "$pod.{{ $domain }}" "$@"
+{{- join "," $members }}
 {{- end }}
 
+{{/* A container of the previous release that restarts during a rollout runs this too, so it may use no newer flag. */}}
+{{- define "towpath.nodeScript" -}}
+pod=$(uname -n)
+ordinal=${pod##*-}
+export TOWPATH_MEMBERS_FILE=/etc/towpath/members
+set -- "$@" --node-id $((ordinal + 1)) --initial-members "$(cat /etc/towpath/members)"
+{{- if (.Values.restore).file }}
+{{ include "towpath.restoreScript" .Values.restore }}
+{{- end }}
+# Listen for peers on the interfaces that the image chooses for gRPC.
+exec towpath-control-plane --peer-address "${TOWPATH_GRPC_ADDRESS%:*}:7084" --advertised-host "$pod.{{ include "towpath.domain" . }}" "$@"
+{{- end }}
+
+{{/*
+Always the first three pods, so that `nodes.replicas` restarts no worker and changes no sink's `group.instance.id`. Every
+majority of one, three or five nodes includes one of them, and that node names the leader.
+*/}}
 {{- define "towpath.endpoints" -}}
 {{- $endpoints := list }}
-{{- range until (int .Values.nodes.replicas) }}
+{{- range until 3 }}
 {{- $endpoints = append $endpoints (printf "%s-node-%d.%s:7083" $.Release.Name . (include "towpath.domain" $)) }}
 {{- end }}
 {{- join "," $endpoints }}
 {{- end }}
 
+{{/* Takes (list $ PROTOCOL), where PROTOCOL is "plain" or "tls". */}}
 {{- define "towpath.workerFile" -}}
+{{- $protocol := last . }}
+{{- with first . }}
 {{- $keys := dict
   "bootstrap.servers" (required "set `bootstrapServers` to Kafka's brokers" .Values.bootstrapServers)
   "group.id" .Release.Name
@@ -48,7 +54,7 @@ exec towpath-control-plane --peer-address "${TOWPATH_GRPC_ADDRESS%:*}:7084" --ad
   "config.providers.dir.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
   "config.providers.dir.param.allowed.paths" "/etc/secrets") }}
 {{- end }}
-{{- if .Values.security.workerSecret }}
+{{- if eq $protocol "tls" }}
 {{- $keys = merge $keys (dict
   "control.plane.ssl.keystore.location" "/etc/towpath-security/cert.pem"
   "control.plane.ssl.truststore.location" "/etc/towpath-security/ca.pem"
@@ -87,5 +93,6 @@ exec towpath-control-plane --peer-address "${TOWPATH_GRPC_ADDRESS%:*}:7084" --ad
 {{- /* JSON escapes as a properties file does, and writes large numbers without an exponent. */}}
 {{- range $key, $value := $keys }}
 {{ $key }}={{ toRawJson $value | trimPrefix "\"" | trimSuffix "\"" }}
+{{- end }}
 {{- end }}
 {{- end }}

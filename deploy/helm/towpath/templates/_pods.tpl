@@ -1,5 +1,6 @@
 {{/*
-What the chart's pods share. Each template takes (list $ COMPONENT), where COMPONENT is "node", "worker" or "backup".
+What the chart's pods share. Each template takes (list $ COMPONENT), where COMPONENT is "node", "worker", "backup" or
+"certificate".
 Any value may be missing, because `helm upgrade --reuse-values` does not add the defaults of a newer chart.
 */}}
 
@@ -8,9 +9,15 @@ Any value may be missing, because `helm upgrade --reuse-values` does not add the
 {{- if ne (toString .Values.workers.enabled) "false" }}true{{ end }}
 {{- end }}
 
-{{/* Takes $. Empty if the nodes have no access file. */}}
-{{- define "towpath.hasLogins" -}}
-{{- if and .Values.security.nodeSecret (ne (toString .Values.security.logins) "false") }}true{{ end }}
+{{/* The component's values, as JSON. The pod that issues certificates runs wherever a node may. */}}
+{{- define "towpath.values" -}}
+{{- $values := (first .).Values }}
+{{- $own := get $values (print (last .) "s") | default dict }}
+{{- if eq (last .) "certificate" }}
+{{- $own = merge (dict "serviceAccount" (dict "name" (print (first .).Release.Name "-certificates") "mountToken" true))
+  $own (pick $values.nodes "nodeSelector" "tolerations") }}
+{{- end }}
+{{- toJson $own }}
 {{- end }}
 
 {{- define "towpath.labels" -}}
@@ -23,7 +30,7 @@ app.kubernetes.io/component: {{ last . }}
 {{- define "towpath.podLabels" -}}
 {{- $labels := include "towpath.labels" . }}
 {{- $labels }}
-{{- range $key, $value := (get (first .).Values (print (last .) "s")).podLabels }}
+{{- range $key, $value := (include "towpath.values" . | fromJson).podLabels }}
 {{- if hasKey (fromYaml $labels) $key }}
 {{- fail (printf "remove `%s` from `podLabels`: the chart selects its pods by that label" $key) }}
 {{- end }}
@@ -33,21 +40,26 @@ app.kubernetes.io/component: {{ last . }}
 
 {{/* Empty for the namespace's default account. */}}
 {{- define "towpath.serviceAccountName" -}}
-{{- with (get (first .).Values (print (last .) "s")).serviceAccount }}
+{{- with (include "towpath.values" . | fromJson).serviceAccount }}
 {{- .name | default (empty .create | ternary "" (print (first $).Release.Name "-" (last $))) }}
 {{- end }}
 {{- end }}
 
 {{- define "towpath.pod" -}}
 {{- $values := (first .).Values }}
-{{- $own := get $values (print (last .) "s") -}}
+{{- $own := include "towpath.values" . | fromJson -}}
 automountServiceAccountToken: {{ or ($own.serviceAccount).mountToken ($own.kubernetesProviders).enabled | default false }}
 {{- with include "towpath.serviceAccountName" . }}
 serviceAccountName: {{ quote . }}
 {{- end }}
 # Kubernetes would add variables that begin with TOWPATH_, as settings do.
 enableServiceLinks: false
+{{- if eq (last .) "node" }}
+# After SIGTERM, a node keeps running for as long as the majority needs it.
+terminationGracePeriodSeconds: 86400
+{{- else }}
 terminationGracePeriodSeconds: 60
+{{- end }}
 imagePullSecrets: {{ toJson $values.imagePullSecrets }}
 nodeSelector: {{ toJson $own.nodeSelector }}
 tolerations: {{ toJson $own.tolerations }}
@@ -68,7 +80,7 @@ topologySpreadConstraints:
     whenUnsatisfiable: ScheduleAnyway
     labelSelector: {{ $selector }}
   {{- /* Off by default: the scheduler does not spread over hosts that lack the label of any constraint. */}}
-  {{- with (get (first .).Values (print (last .) "s")).zoneSpread }}
+  {{- with (include "towpath.values" . | fromJson).zoneSpread }}
   - maxSkew: 1
     topologyKey: topology.kubernetes.io/zone
     whenUnsatisfiable: {{ eq . "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
@@ -78,7 +90,7 @@ topologySpreadConstraints:
 
 {{- define "towpath.container" -}}
 {{- $values := (first .).Values }}
-{{- $own := get $values (print (last .) "s") -}}
+{{- $own := include "towpath.values" . | fromJson -}}
 image: {{ required "set `image` to the image that you built and pushed" $values.image | quote }}
 env: {{ toJson $own.env }}
 resources: {{ toJson $own.resources }}
@@ -90,6 +102,7 @@ securityContext:
 
 {{- define "towpath.restartProbes" -}}
 # Not the readiness check: it fails while Kafka or the majority is down, and a restart would not help.
-startupProbe: { tcpSocket: { port: http }, periodSeconds: 2, failureThreshold: 150 }
-livenessProbe: { tcpSocket: { port: http } }
+# A process that fails them is killed after their own grace period, because a node's pod has a very long one.
+startupProbe: { tcpSocket: { port: http }, periodSeconds: 2, failureThreshold: 150, terminationGracePeriodSeconds: 60 }
+livenessProbe: { tcpSocket: { port: http }, terminationGracePeriodSeconds: 60 }
 {{- end }}

@@ -1,9 +1,7 @@
 {{- if (.Values.backups).schedule }}
 {{- $backup := list . "backup" }}
 {{- $own := .Values.backups }}
-{{- if ne (empty $own.secret) (empty .Values.security.nodeSecret) }}
-{{- fail "set `backups.secret` if `security.nodeSecret` is set, and only then: backups need an admin's certificate" }}
-{{- end }}
+{{- $hasTls := eq (include "towpath.security" . | fromYaml).clients "tls" }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -33,7 +31,7 @@ spec:
               volumeMounts:
                 - { name: tmp, mountPath: /tmp }
                 - { name: backups, mountPath: /backups }
-                {{- if $own.secret }}
+                {{- if $hasTls }}
                 - { name: security, mountPath: /etc/towpath-security, readOnly: true }
                 {{- end }}
           volumes:
@@ -41,7 +39,7 @@ spec:
             - name: backups
               persistentVolumeClaim:
                 claimName: {{ required "set `backups.claim` to an existing PersistentVolumeClaim" $own.claim | quote }}
-            {{- with $own.secret }}
-            - { name: security, secret: { secretName: {{ quote . }} } }
+            {{- if $hasTls }}
+            - {{ include "towpath.tlsVolume" $backup }}
             {{- end }}
 {{- end }}

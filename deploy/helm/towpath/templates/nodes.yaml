@@ -1,23 +1,19 @@
 {{- $node := list . "node" }}
-{{- $secret := .Values.security.nodeSecret }}
-{{- if and (include "towpath.hasWorkers" .) (ne (empty $secret) (empty .Values.security.workerSecret)) }}
-{{- fail "set both `security.nodeSecret` and `security.workerSecret`, or neither" }}
-{{- end }}
+{{- $security := include "towpath.security" . | fromYaml }}
+{{- $hasTls := ne $security.nodes "plain" }}
+{{- include "towpath.checkSecurity" . }}
+{{- include "towpath.checkUpgrade" . }}
 {{- $restoreVolume := (.Values.restore).volume }}
 {{- if and $restoreVolume (not .Values.restore.file) }}
 {{- fail "`restore.volume` needs `restore.file`, the name of the backup in that volume" }}
 {{- end }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print .Release.Name "-node") }}
-{{- if and .spec.replicas (ne (int .spec.replicas) (int $.Values.nodes.replicas)) }}
-{{- fail (printf "`nodes.replicas` cannot be changed after the first start; set it to %v" .spec.replicas) }}
-{{- end }}
-{{- end }}
-# The script is not in the pod's template, so that replacing one node does not restart the others.
+# Not in the pod's template, so that a change of the number of nodes restarts none.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ .Release.Name }}-node
 data:
+  members: {{ include "towpath.members" . | quote }}
   start: | {{- include "towpath.nodeScript" . | nindent 4 }}
 ---
 apiVersion: apps/v1
@@ -37,7 +33,7 @@ spec:
       {{- $annotations := dict
         "prometheus.io/scrape" "true"
         "prometheus.io/port" "8083"
-        "prometheus.io/scheme" (empty $secret | ternary "http" "https") }}
+        "prometheus.io/scheme" (eq $security.nodes "tls" | ternary "https" "http") }}
       annotations: {{- mergeOverwrite $annotations (.Values.nodes.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "towpath.pod" $node | nindent 6 }}
@@ -49,13 +45,13 @@ spec:
           command:
             - sh
             - /etc/towpath/start
-            {{- if $secret }}
-            - --require-tls
+            {{- if $hasTls }}
+            - {{ eq $security.nodes "tls" | ternary "--require-tls" "--allow-plain-text" }}
             - --tls-cert=/etc/towpath-security/cert.pem
             - --tls-ca=/etc/towpath-security/ca.pem
             - --tls-crl=/etc/towpath-security/crl.pem
             {{- end }}
-            {{- if include "towpath.hasLogins" . }}
+            {{- if $security.hasLogins }}
             - --access-file=/etc/towpath-security/access.yaml
             {{- end }}
           ports:
@@ -63,7 +59,7 @@ spec:
             - { name: grpc, containerPort: 7083 }
             - { name: peer, containerPort: 7084 }
           readinessProbe:
-            httpGet: { path: /ready, port: http, scheme: {{ empty $secret | ternary "HTTP" "HTTPS" }} }
+            httpGet: { path: /ready, port: http, scheme: {{ ternary "HTTPS" "HTTP" $hasTls }} }
             timeoutSeconds: 5
             # A rollout continues only after the restarted node has kept up with the leader for a while.
             # `minReadySeconds` cannot do this: Kubernetes 1.33 and older ignore it with the Parallel policy.
@@ -73,16 +69,22 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/towpath }
             - { name: config, mountPath: /etc/towpath, readOnly: true }
-            {{- if $secret }}
+            {{- if $hasTls }}
             - { name: security, mountPath: /etc/towpath-security, readOnly: true }
+            {{- end }}
+            {{- if .Values.security.accessSecret }}
+            - { name: access, mountPath: /etc/towpath-access, readOnly: true }
             {{- end }}
             {{- if $restoreVolume }}
             - { name: restore, mountPath: /restore, readOnly: true }
             {{- end }}
       volumes:
         - { name: config, configMap: { name: {{ .Release.Name }}-node } }
-        {{- if $secret }}
-        - { name: security, secret: { secretName: {{ quote $secret }} } }
+        {{- if $hasTls }}
+        - {{ include "towpath.tlsVolume" $node }}
+        {{- end }}
+        {{- with .Values.security.accessSecret }}
+        - { name: access, secret: { secretName: {{ quote . }} } }
         {{- end }}
         {{- with $restoreVolume }}
         - {{ merge (dict "name" "restore") . | toJson }}

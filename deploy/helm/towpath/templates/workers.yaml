@@ -1,14 +1,20 @@
 {{- if include "towpath.hasWorkers" . }}
 {{- $worker := list . "worker" }}
-{{- $file := include "towpath.workerFile" . }}
+{{- $security := include "towpath.security" . | fromYaml }}
+{{- $hasTls := eq $security.clients "tls" }}
+{{- $file := include "towpath.workerFile" (list . $security.clients) }}
+{{- /* In earlier charts, `worker.properties` was also the file of workers with a `security.workerSecret`. */}}
+{{- $defaultProtocol := and .Values.security.workerSecret (eq $security.nodes "tls") | empty | ternary "plain" "tls" }}
 {{- $kafkaSecrets := include "towpath.kafkaSecrets" . }}
-# A Secret, because the worker configuration may hold passwords.
+# A Secret, because the worker configuration may hold passwords. It has a file for pods with certificates and one for pods
+# without, because either may restart while the release moves to TLS.
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ .Release.Name }}-worker
 stringData:
-  worker.properties: | {{- trim $file | nindent 4 }}
+  worker.properties: | {{- include "towpath.workerFile" (list . $defaultProtocol) | trim | nindent 4 }}
+  worker-tls.properties: | {{- include "towpath.workerFile" (list . "tls") | trim | nindent 4 }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -35,7 +41,7 @@ spec:
         - name: worker
           {{- include "towpath.container" $worker | nindent 10 }}
           {{- include "towpath.restartProbes" . | nindent 10 }}
-          command: [towpath-worker, /etc/towpath/worker.properties]
+          command: [towpath-worker, /etc/towpath/{{ ternary "worker-tls" "worker" $hasTls }}.properties]
           ports:
             - { name: http, containerPort: 8084 }
           readinessProbe:
@@ -44,7 +50,7 @@ spec:
           volumeMounts:
             - { name: tmp, mountPath: /tmp }
             - { name: config, mountPath: /etc/towpath, readOnly: true }
-            {{- if .Values.security.workerSecret }}
+            {{- if $hasTls }}
             - { name: security, mountPath: /etc/towpath-security, readOnly: true }
             {{- end }}
             {{- if $kafkaSecrets }}
@@ -59,8 +65,8 @@ spec:
       volumes:
         - { name: tmp, emptyDir: {} }
         - { name: config, secret: { secretName: {{ .Release.Name }}-worker } }
-        {{- with .Values.security.workerSecret }}
-        - { name: security, secret: { secretName: {{ quote . }} } }
+        {{- if $hasTls }}
+        - {{ include "towpath.tlsVolume" $worker }}
         {{- end }}
         {{- with $kafkaSecrets }}
         - { name: kafka-login, projected: { sources: {{ fromYamlArray . | toJson }} } }
