@@ -44,6 +44,8 @@ pub(crate) enum Event {
         node: usize,
         term: u64,
     },
+    /// The leader takes the next step in replacing a node that has lost its disk.
+    Replace(usize),
     ToServer(LinkId, v1::WorkerMessage),
     /// The node has sent a message, which is now in flight.
     FromServer(LinkId, v1::ControlMessage),

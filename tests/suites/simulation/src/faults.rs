@@ -10,6 +10,8 @@ use crate::world::World;
 const PAUSE_MS: std::ops::RangeInclusive<Millis> = 100..=2_500;
 /// The longest outage. It exceeds a lease, so that some faults are noticed and some are not.
 const MAX_OUTAGE_MS: Millis = 8_000;
+/// How long a node that has lost its disk is down. It is short, because no other node fails until it is back.
+const NEW_DISK_MS: std::ops::RangeInclusive<Millis> = 50..=1_000;
 
 impl World {
     pub(crate) fn plan_fault(&mut self) {
@@ -20,7 +22,7 @@ impl World {
     pub(crate) fn fault(&mut self) {
         let worker = self.rng.random_range(0..self.workers.len());
         let outage = self.rng.random_range(50..=MAX_OUTAGE_MS);
-        match self.rng.random_range(0..100) {
+        match self.rng.random_range(0..110) {
             0..20 => self.reset_some_link(),
             20..40 => self.hold_up_some_link(outage),
             40..55 => self.crash_worker(worker, outage),
@@ -28,7 +30,8 @@ impl World {
             70..78 => self.leave(worker),
             78..88 => self.crash_node(outage),
             88..95 => self.isolate_leader(outage),
-            _ => self.change_leader(),
+            95..100 => self.change_leader(),
+            _ => self.lose_disk(),
         }
         self.plan_fault();
     }
@@ -99,14 +102,11 @@ impl World {
         }
     }
 
-    /// Crashes a node, but never two at once, which would leave no majority.
+    /// Crashes a node, but never two at once. There is still no majority if another node is being replaced.
     fn crash_node(&mut self, outage: Millis) {
         let node = self.rng.random_range(0..NODES);
-        {
-            let group = lock(&self.group);
-            if group.isolated.is_some() || group.nodes.iter().any(|node| !node.is_up) {
-                return;
-            }
+        if !lock(&self.group).are_all_reachable() {
+            return;
         }
         self.note(|_| format!("node {node} is killed for {outage} ms"));
         self.stop_node(node);
@@ -114,11 +114,28 @@ impl World {
         self.agenda.add(at, Actor::Group(node), Event::StartNode(node));
     }
 
+    /// Crashes a node and restarts it with an empty disk. The loss of a second disk before the first is replaced would
+    /// need a backup.
+    fn lose_disk(&mut self) {
+        let node = self.rng.random_range(0..NODES);
+        let group = lock(&self.group);
+        if !group.are_all_reachable() || group.non_voter().is_some() {
+            return;
+        }
+        drop(group);
+
+        self.note(|_| format!("node {node} loses its disk"));
+        self.stop_node(node);
+        lock(&self.group).lose_disk(node);
+        let at = self.now() + self.rng.random_range(NEW_DISK_MS);
+        self.agenda.add(at, Actor::Group(node), Event::StartNode(node));
+    }
+
     /// Cuts the leader off from its peers. Workers can still reach it.
     fn isolate_leader(&mut self, outage: Millis) {
         let mut group = lock(&self.group);
         let Some(leader) = group.leader else { return };
-        if group.isolated.is_some() || group.nodes.iter().any(|node| !node.is_up) {
+        if !group.are_all_reachable() {
             return;
         }
         group.isolated = Some(leader);

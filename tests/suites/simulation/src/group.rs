@@ -1,6 +1,7 @@
-//! A model of the three-node replicated log, without disks or messages. It tracks the leader, the committed changes,
-//! and how far each node has applied them. openraft's guarantees are assumed here and tested elsewhere.
+//! A model of the three-node replicated log, without files or messages. It tracks the leader, the voters, the committed
+//! changes, and how far each node has applied them. openraft's guarantees are assumed here and tested elsewhere.
 
+mod replacement;
 mod store;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use towpath_raft::{Leader, Role, StoreError, StoreMetrics, Timing};
 use towpath_state::{Change, ClusterState, Outcome};
 use towpath_types::{NodeId, Revision};
 
+use self::replacement::Membership;
 pub(crate) use self::store::NodeStore;
 use crate::agenda::{Actor, Agenda, Event, Millis};
 
@@ -48,6 +50,7 @@ pub(crate) struct Replica {
     /// Counts this node's restarts. Stores that belong to an earlier incarnation are dead.
     pub(crate) incarnation: u64,
     pub(crate) is_up: bool,
+    membership: Membership,
     role: Role,
     leader: Option<usize>,
     /// One sender per subscriber, so that subscribers are woken in the order in which they subscribed.
@@ -72,6 +75,8 @@ pub(crate) struct Group {
     rng: StdRng,
     seed: u64,
     pub(crate) log: Vec<Change>,
+    /// The result of the whole log. The only node that had applied all of it may have lost its disk.
+    committed: ClusterState,
     pub(crate) nodes: Vec<Replica>,
     /// The node that can commit writes. Another node may briefly still consider itself the leader.
     pub(crate) leader: Option<usize>,
@@ -79,6 +84,8 @@ pub(crate) struct Group {
     /// The node that is cut off from its peers.
     pub(crate) isolated: Option<usize>,
     pub(crate) writes_may_fail: bool,
+    /// How many nodes have become voters again after losing their disks.
+    pub(crate) replaced_count: u64,
     pending: BTreeMap<u64, Pending>,
     proposal_count: u64,
     proposed: BTreeMap<(usize, String), u64>,
@@ -97,6 +104,7 @@ impl Group {
             applied: 0,
             incarnation: 0,
             is_up: true,
+            membership: Membership::Voter,
             role: if node == 0 { Role::Leader } else { Role::Follower },
             leader: Some(0),
             revisions: Vec::new(),
@@ -109,11 +117,13 @@ impl Group {
             rng: StdRng::seed_from_u64(seed ^ 0x6c6f67),
             seed,
             log: Vec::new(),
+            committed: ClusterState::new(),
             nodes: (0..NODES).map(replica).collect(),
             leader: Some(0),
             term: 1,
             isolated: None,
             writes_may_fail: true,
+            replaced_count: 0,
             pending: BTreeMap::new(),
             proposal_count: 0,
             proposed: BTreeMap::new(),
@@ -149,8 +159,27 @@ impl Group {
 
     /// The state with all committed changes applied.
     pub(crate) fn newest(&self) -> &ClusterState {
-        let newest = self.nodes.iter().max_by_key(|node| node.applied);
-        &newest.expect("there are three").state
+        &self.committed
+    }
+
+    fn is_reachable(&self, node: usize) -> bool {
+        self.nodes[node].is_up && self.isolated != Some(node)
+    }
+
+    pub(crate) fn are_all_reachable(&self) -> bool {
+        (0..NODES).all(|node| self.is_reachable(node))
+    }
+
+    fn hears_leader(&self, node: usize) -> bool {
+        self.is_reachable(node) && self.nodes[node].membership != Membership::Excluded
+    }
+
+    /// The reachable voters, if they are a majority.
+    fn majority(&self) -> Option<Vec<usize>> {
+        let votes =
+            |node: &usize| self.is_reachable(*node) && self.nodes[*node].membership == Membership::Voter;
+        let voters: Vec<usize> = (0..NODES).filter(votes).collect();
+        (voters.len() > NODES / 2).then_some(voters)
     }
 
     pub(crate) fn believes_it_leads(&self, node: usize) -> bool {
@@ -206,24 +235,24 @@ impl Group {
         }
     }
 
-    /// Elects a reachable node, which catches up with the whole log.
+    /// Elects a reachable voter, which catches up with the whole log.
     pub(crate) fn elect(&mut self, term: u64) {
         if self.term != term || self.leader.is_some() {
             return;
         }
-        let able: Vec<usize> = (0..NODES)
-            .filter(|node| self.nodes[*node].is_up && self.isolated != Some(*node))
-            .collect();
-        if able.len() <= NODES / 2 {
+        let Some(voters) = self.majority() else {
             let again = self.agenda.now() + 500;
             return self.agenda.add(again, Actor::Group(NODES), Event::Elect { term });
-        }
-        let leader = able[self.rng.random_range(0..able.len())];
+        };
+
+        let leader = voters[self.rng.random_range(0..voters.len())];
         self.leader = Some(leader);
         self.catch_up(leader, self.log.len());
         self.set_role(leader, Role::Leader, Some(leader));
-        for node in able.into_iter().filter(|node| *node != leader) {
-            self.set_role(node, Role::Follower, Some(leader));
+        for node in 0..NODES {
+            if node != leader && self.hears_leader(node) {
+                self.set_role(node, Role::Follower, Some(leader));
+            }
         }
     }
 
@@ -236,11 +265,12 @@ impl Group {
     }
 
     pub(crate) fn crash(&mut self, node: usize) {
-        if self.leader == Some(node) {
+        self.nodes[node].is_up = false;
+        if self.leader == Some(node) || self.majority().is_none() {
             self.lose_leader();
         }
+
         let replica = &mut self.nodes[node];
-        replica.is_up = false;
         replica.role = Role::Stopped;
         // Dropping the senders wakes all subscribers.
         replica.revisions.clear();
@@ -254,7 +284,7 @@ impl Group {
         replica.is_up = true;
         replica.incarnation += 1;
         replica.role = Role::Follower;
-        replica.leader = leader;
+        replica.leader = leader.filter(|_| replica.membership != Membership::Excluded);
         self.replicate(node);
     }
 
@@ -317,6 +347,7 @@ impl Group {
 
         let node = pending.node;
         self.log.push(pending.change.clone());
+        drop(self.committed.apply(&pending.change));
         let outcome = self.apply_next(node);
         let answer_is_lost = self.writes_may_fail && fate < 10;
         let answer = if answer_is_lost {
@@ -343,7 +374,7 @@ impl Group {
     }
 
     pub(crate) fn catch_up(&mut self, node: usize, log_length: usize) {
-        if !self.nodes[node].is_up || self.isolated == Some(node) {
+        if !self.hears_leader(node) {
             return;
         }
         while self.nodes[node].applied < log_length {

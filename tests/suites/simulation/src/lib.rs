@@ -4,7 +4,7 @@
 //!
 //! The decision-making code is real: `ClusterState` and `plan`, and the server's lease directory, sessions and
 //! reconcile loop, which are called through the gRPC service without a socket. The surroundings are simulated: the
-//! replicated log (without openraft or disks), the network, the workers (see [`worker`]) and the users.
+//! replicated log (without openraft or files), the network, the workers (see [`worker`]) and the users.
 
 mod agenda;
 mod faults;
@@ -30,6 +30,8 @@ pub struct Summary {
     pub begun: u64,
     /// The number of sessions that were opened.
     pub sessions: u64,
+    /// The number of nodes that lost their disks and were replaced.
+    pub replaced: u64,
     /// A hash of all events in order. Two runs of the same seed have the same fingerprint.
     pub fingerprint: u64,
     /// How long the cluster took to converge after the last fault, in simulated milliseconds.

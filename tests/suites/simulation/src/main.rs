@@ -37,6 +37,7 @@ struct Total {
     written: u64,
     begun: u64,
     sessions: u64,
+    replaced: u64,
     slowest_ms: u64,
     violations: Vec<Violation>,
 }
@@ -49,6 +50,7 @@ impl Total {
                 self.written += u64::try_from(summary.written).unwrap_or(u64::MAX);
                 self.begun += summary.begun;
                 self.sessions += summary.sessions;
+                self.replaced += summary.replaced;
                 self.slowest_ms = self.slowest_ms.max(summary.converged_after_ms);
             }
             Err(violation) => self.violations.push(violation),
@@ -69,10 +71,11 @@ fn main() -> io::Result<ExitCode> {
     }
     writeln!(
         out,
-        "\n{} commands written, {} runs of source tasks begun, {} sessions; at most {} ms to converge; {:.1} s",
+        "\n{} commands written, {} runs of source tasks begun, {} sessions, {} lost disks replaced; at most {} ms to converge; {:.1} s",
         total.written,
         total.begun,
         total.sessions,
+        total.replaced,
         total.slowest_ms,
         begin.elapsed().as_secs_f64()
     )?;

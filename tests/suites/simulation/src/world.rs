@@ -147,6 +147,7 @@ impl World {
             written: group.log.len(),
             begun: self.begun,
             sessions: self.last_link,
+            replaced: group.replaced_count,
             fingerprint: self.fingerprint,
             converged_after_ms,
         })
@@ -223,6 +224,10 @@ impl World {
                 }
                 None => Err("there is no leader".to_owned()),
             };
+            let seen = seen.and_then(|()| match lock(&self.group).non_voter() {
+                Some(node) => Err(format!("node {node} is not replaced")),
+                None => Ok(()),
+            });
 
             let time_limit = CONVERGENCE_MS + most_to_drain * DRAINED_UNIT_MS;
             match seen {
@@ -297,6 +302,7 @@ impl World {
                 self.note(|world| format!("{:?} leads", lock(&world.group).leader));
             }
             Event::NoticeLoss { node, term } => lock(&self.group).notice_loss(node, term),
+            Event::Replace(node) => lock(&self.group).replace(node),
             Event::ToServer(link, message) => self.deliver_to_server(link, message),
             Event::FromServer(link, message) => self.carry_to_worker(link, message),
             Event::ToWorker(link, message) => self.deliver_to_worker(link, message),

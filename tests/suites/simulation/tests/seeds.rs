@@ -25,6 +25,25 @@ fn no_seed_breaks_an_invariant() {
     });
 }
 
+/// Seeds in which slow responses delay the leader's last check of the balance.
+const LATE_REBALANCE: [u64; 3] = [6424, 7216, 8608];
+/// Seeds whose histories have too many orders for a search without pruning.
+const LARGE_HISTORY: [u64; 3] = [67, 693, 887];
+
+#[test]
+fn seeds_that_once_failed_pass() {
+    for seed in LATE_REBALANCE.into_iter().chain(LARGE_HISTORY) {
+        if let Err(violation) = run(seed) {
+            panic!("\n{violation}\n");
+        }
+    }
+}
+
+#[test]
+fn faults_include_lost_disks() {
+    assert!((1..=SEEDS).any(|seed| run(seed).unwrap().replaced > 0));
+}
+
 #[test]
 fn simulation_is_deterministic_for_a_seed() {
     for seed in 1..=8 {
