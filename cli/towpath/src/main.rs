@@ -5,6 +5,7 @@
 mod addresses;
 mod api;
 mod certs;
+mod cluster;
 mod credentials;
 mod demo;
 mod dev;
@@ -71,6 +72,9 @@ enum Command {
     /// Installs plugins on this machine
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
+    /// Prepares a cluster of several machines
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
     /// Issues certificates for nodes, workers and users; without arguments, a set for trying TLS on this machine
     Certs(certs::CertsArgs),
     /// Hashes passwords and generates tokens for an access file
@@ -143,7 +147,10 @@ fn run() -> ExitCode {
 
     let stop = CancellationToken::new();
     let mut signals = tokio::task::JoinSet::new();
-    if !matches!(cli.command, Command::Certs(_) | Command::Credentials(_)) {
+    if !matches!(
+        cli.command,
+        Command::Cluster(_) | Command::Certs(_) | Command::Credentials(_)
+    ) {
         signals.spawn_on(stop_on_signal(stop.clone()), runtime.handle());
     }
     if matches!(cli.command, Command::Dev(_) | Command::Replicate(_)) && !ignores_hangup() {
@@ -160,6 +167,7 @@ fn run() -> ExitCode {
                 let outcome = Box::pin(plugin::run(command, &mut printer, stop)).await;
                 exit_code(outcome, &mut printer)
             }
+            Command::Cluster(command) => exit_code(cluster::run(&command, &mut printer), &mut printer),
             Command::Certs(args) => exit_code(certs::run(args, &mut printer).await, &mut printer),
             Command::Credentials(command) => exit_code(credentials::run(command, &mut printer), &mut printer),
         }
