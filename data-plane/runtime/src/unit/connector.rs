@@ -2,6 +2,7 @@
 //! in its own Tokio task until its stop token is cancelled.
 
 mod offsets;
+mod task_search;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use towpath_types::{TargetState, UnitState};
 use tracing::{info, warn};
 
 use self::offsets::ConnectorOffsets;
+use self::task_search::TaskSearch;
 use super::TaskConfigsReport;
 use super::supervise::UnitContext;
 use super::task_start::StartRetry;
@@ -28,12 +30,6 @@ use crate::topic_creation::TopicCreation;
 const FIRST_RETRY: Duration = Duration::from_millis(250);
 /// The maximum retry delay after `task_configs` fails.
 const MAX_RETRY: Duration = Duration::from_secs(60);
-
-/// The maximum number of tasks of one connector.
-const MAX_TASKS: usize = 10_000;
-/// How much memory copies of the connector's configuration may take as task configurations. It is twice what the
-/// control plane stores, which rejects a set of this size with advice.
-const MAX_COPIED_BYTES: usize = 64 * 1024 * 1024;
 
 /// The requests and errors that the instance raised through its context.
 #[derive(Default)]
@@ -280,20 +276,19 @@ impl ConnectorUnit {
         let autoscaled = (*self.context.requests.task_count.borrow()).or(self.context.spec.task_count);
         let wanted = autoscaled.map_or(max, |tasks| max.min(tasks as usize));
 
-        let question = self.instance.task_configs(wanted.min(self.safe_task_count()));
-        let answer = match &self.context.start_trace {
-            Some(trace) => trace.task_configs(question).await,
-            None => question.await,
-        };
-        let configs = match answer {
-            Ok(configs) => configs,
-            Err(error) => {
-                let failure = "the connector cannot generate its task configurations";
-                self.context.monitor.set_retried_error(failure, &error);
-                let wait = self.backoff.next_wait();
-                let chain = towpath_connect::error::Chain(&error);
-                warn!(error = %chain, retry_ms = wait.as_millis(), "the connector failed to generate its task configurations; retrying");
-                return Ok(Some(wait));
+        let mut search = TaskSearch::new(wanted, &self.config);
+        let configs = loop {
+            match self.task_configs(search.max_tasks()).await {
+                Ok(configs) if search.accept(&configs)? => break configs,
+                Ok(_) => {}
+                Err(error) => {
+                    let failure = "the connector cannot generate its task configurations";
+                    self.context.monitor.set_retried_error(failure, &error);
+                    let wait = self.backoff.next_wait();
+                    let chain = towpath_connect::error::Chain(&error);
+                    warn!(error = %chain, retry_ms = wait.as_millis(), "the connector failed to generate its task configurations; retrying");
+                    return Ok(Some(wait));
+                }
             }
         };
 
@@ -320,23 +315,15 @@ impl ConnectorUnit {
         Ok(None)
     }
 
-    /// The most task configurations to ask for. Many connectors copy their configuration `tasks.max` times, so the
-    /// number is just large enough to show that a limit would be exceeded.
-    fn safe_task_count(&self) -> usize {
-        let entries = self.config.iter();
-        let bytes: usize = entries
-            .map(|(key, value)| key.len() + value.map_or(0, str::len))
-            .sum();
-        MAX_TASKS.min(MAX_COPIED_BYTES / bytes.max(1)) + 1
+    async fn task_configs(&mut self, max_tasks: usize) -> Result<Vec<ConfigMap>> {
+        let question = self.instance.task_configs(max_tasks);
+        match &self.context.start_trace {
+            Some(trace) => trace.task_configs(question).await,
+            None => question.await,
+        }
     }
 
     fn check_count(&self, count: usize, max: usize) -> Result<()> {
-        if count > MAX_TASKS {
-            return Err(ConnectorError::config(format!(
-                "`tasks.max` is {max}, and the connector would run more than {MAX_TASKS} tasks, which is the limit: lower \
-                 `tasks.max`. A sink can use at most one task for each partition of its topics"
-            )));
-        }
         if count <= max {
             return Ok(());
         }
