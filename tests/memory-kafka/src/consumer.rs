@@ -22,6 +22,8 @@ pub(super) struct MemoryConsumer {
     paused: BTreeSet<TopicPartition>,
     assignment_is_open: bool,
     revocations_seen: u64,
+    expired_sessions_seen: u64,
+    last_committed: TopicPartitionOffsets,
     /// The partition that a cooperative revocation in progress takes away.
     revoking: Option<TopicPartition>,
     /// The value of `fenced_members` when this consumer was created.
@@ -43,6 +45,7 @@ impl MemoryConsumer {
             .collect();
         let state = shared.lock();
         let revocations_seen = state.revocations;
+        let expired_sessions_seen = state.expired_sessions;
         let came_after = state.fenced_members;
         drop(state);
         Self {
@@ -53,6 +56,8 @@ impl MemoryConsumer {
             paused: BTreeSet::new(),
             assignment_is_open: false,
             revocations_seen,
+            expired_sessions_seen,
+            last_committed: TopicPartitionOffsets::new(),
             revoking: None,
             came_after,
             limit: BatchLimit::UNLIMITED,
@@ -73,10 +78,12 @@ impl MemoryConsumer {
     fn look(&mut self, batch: &mut Vec<ConsumedRecord>) -> Option<ConsumerEvent> {
         let mut state = self.shared.lock();
         if !self.assignment_is_open {
-            return self
-                .positions
-                .is_empty()
-                .then(|| ConsumerEvent::Assigned(self.topics.clone()));
+            let may_join = self.positions.is_empty() && !state.coordinator_is_down;
+            return may_join.then(|| ConsumerEvent::Assigned(self.topics.clone()));
+        }
+        if state.expired_sessions > self.expired_sessions_seen {
+            self.expired_sessions_seen = state.expired_sessions;
+            return Some(ConsumerEvent::Lost(self.topics.clone()));
         }
         if state.revocations > self.revocations_seen {
             self.revocations_seen = state.revocations;
@@ -238,7 +245,7 @@ impl GroupConsumer for MemoryConsumer {
 
     async fn commit(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {
         let mut state = self.shared.lock();
-        if state.commits_fail {
+        if state.commits_fail || state.coordinator_is_down {
             return Err(ClientError::Retriable("the coordinator is away".to_owned()));
         }
         state
@@ -246,6 +253,7 @@ impl GroupConsumer for MemoryConsumer {
             .entry(self.group.clone())
             .or_default()
             .extend(offsets.clone());
+        self.last_committed.extend(offsets.clone());
         Ok(())
     }
 
@@ -258,6 +266,7 @@ impl GroupConsumer for MemoryConsumer {
             return Err(ClientError::Retriable("the coordinator is away".to_owned()));
         }
         let known = state.committed.get(&self.group).cloned().unwrap_or_default();
+        self.last_committed.clone_from(&known);
         Ok(known
             .into_iter()
             .filter(|(partition, _)| partitions.contains(partition))
@@ -267,6 +276,18 @@ impl GroupConsumer for MemoryConsumer {
     fn assigned_topic(&self, _topic: &str) -> Option<AssignedTopic> {
         let id = self.shared.lock().topic_id.clone()?;
         Some(AssignedTopic { id, partitions: 1 })
+    }
+
+    fn is_coordinator_unreachable(&self) -> bool {
+        self.shared.lock().coordinator_is_down
+    }
+
+    fn last_committed(&self, partition: &TopicPartition) -> Option<i64> {
+        self.last_committed.get(partition).copied()
+    }
+
+    async fn generation(&mut self) -> Option<i32> {
+        Some(self.shared.lock().generation)
     }
 
     fn lag(&self) -> Option<u64> {

@@ -66,6 +66,12 @@ struct State {
     groups_are_in_use: bool,
     /// Incremented to revoke all partitions from all consumers once.
     revocations: u64,
+    /// Consumers cannot reach their coordinator, so they cannot commit or join.
+    coordinator_is_down: bool,
+    /// Incremented to make all consumers lose their partitions once.
+    expired_sessions: u64,
+    /// The generation of every group.
+    generation: i32,
     /// The topic that its consumer must give up next, while it keeps its other topics.
     topic_to_revoke: Option<String>,
     /// Incremented to fence all existing producers.
@@ -204,6 +210,42 @@ impl MemoryKafka {
     /// Revokes all partitions from their consumers, and immediately reassigns them.
     pub fn rebalance(&self) {
         self.change(|state| state.revocations += 1);
+    }
+
+    /// Starts or ends an outage of the group coordinator.
+    pub fn stop_coordinator(&self, is_down: bool) {
+        self.change(|state| state.coordinator_is_down = is_down);
+    }
+
+    /// Makes all consumers lose their partitions. They get them back this many generations later.
+    pub fn expire_sessions(&self, generations: i32) {
+        self.change(|state| {
+            state.expired_sessions += 1;
+            state.generation += generations;
+        });
+    }
+
+    /// Commits an offset as another client of the group would.
+    pub fn set_committed(&self, group: &str, topic: &str, offset: i64) {
+        let partition = TopicPartition {
+            topic: topic.into(),
+            partition: 0,
+        };
+        let mut state = self.lock();
+        state
+            .committed
+            .entry(group.to_owned())
+            .or_default()
+            .insert(partition, offset);
+    }
+
+    /// Keeps only the first records of a topic, as after a broker's crash.
+    pub fn truncate(&self, topic: &str, records: usize) {
+        self.lock()
+            .topics
+            .entry(topic.to_owned())
+            .or_default()
+            .truncate(records);
     }
 
     /// Revokes one topic from its consumer, which keeps its other topics, as in a cooperative rebalance.

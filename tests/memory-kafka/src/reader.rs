@@ -1,4 +1,4 @@
-//! Reports the topics' partitions and their first and end offsets. It reads no records.
+//! Reads topics without a consumer group.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -57,9 +57,20 @@ impl TopicReader for MemoryReader {
 
     fn read(
         &self,
-        _: OffsetRanges,
-        _: &mut dyn FnMut(ConsumedRecord) -> ControlFlow<()>,
+        mut unread: OffsetRanges,
+        take: &mut dyn FnMut(ConsumedRecord) -> ControlFlow<()>,
     ) -> Result<OffsetRanges, ClientError> {
-        unsupported()
+        'topics: for (partition, range) in &mut unread {
+            for record in self.0.records(&partition.topic) {
+                if range.contains(&record.offset) {
+                    range.start = record.offset + 1;
+                    if take(record).is_break() {
+                        break 'topics;
+                    }
+                }
+            }
+        }
+        unread.retain(|_, range| !range.is_empty());
+        Ok(unread)
     }
 }

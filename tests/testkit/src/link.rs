@@ -19,10 +19,15 @@ pub struct Link {
 impl Link {
     /// A link to `server`, as `host:port`. The services must include [`crate::services::Service::Toxiproxy`].
     pub async fn to(server: &str, services: &Services) -> Result<Self, reqwest::Error> {
+        Self::at("127.0.0.1:0", server, services).await
+    }
+
+    /// Like [`Link::to`], for a server that must know the link's `address` when it starts.
+    pub async fn at(address: &str, server: &str, services: &Services) -> Result<Self, reqwest::Error> {
         let http = crate::http::client();
         let proxies = format!("{}/proxies", services.toxiproxy_url());
         let name = format!("link-{:016x}", rand::random::<u64>());
-        let wanted = json!({"name": name, "listen": "127.0.0.1:0", "upstream": server, "enabled": true});
+        let wanted = json!({"name": name, "listen": address, "upstream": server, "enabled": true});
         let answer = http.post(&proxies).json(&wanted).send().await?;
         let made: Json = answer.error_for_status()?.json().await?;
         Ok(Self {

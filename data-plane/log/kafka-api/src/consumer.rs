@@ -183,6 +183,26 @@ pub trait GroupConsumer: Send {
         None
     }
 
+    /// Whether the group's coordinator is unreachable or silent, so that the consumer may lose its partitions.
+    fn is_coordinator_unreachable(&self) -> bool {
+        false
+    }
+
+    /// Explains the last [`ConsumerEvent::Lost`].
+    fn lost_reason(&self) -> String {
+        "the task is no longer a member of its consumer group".to_owned()
+    }
+
+    /// Returns a partition's committed offset as this consumer last read or wrote it. Makes no request.
+    fn last_committed(&self, _partition: &TopicPartition) -> Option<i64> {
+        None
+    }
+
+    /// Returns the generation of the current assignment, which every rebalance of the group increments.
+    async fn generation(&mut self) -> Option<i32> {
+        None
+    }
+
     /// Returns the consumer lag in records as of the last few seconds, or `None` if it is unknown. Cheap enough to call
     /// once per batch.
     fn lag(&self) -> Option<u64> {

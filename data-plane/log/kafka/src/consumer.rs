@@ -476,6 +476,34 @@ impl GroupConsumer for TaskConsumer {
         self.failures.connection().connection_failure()
     }
 
+    fn is_coordinator_unreachable(&self) -> bool {
+        let unavailable = self.stats.unavailable();
+        !self.failures.is_reachable() || unavailable.coordinator || unavailable.is_coordinator_silent
+    }
+
+    fn lost_reason(&self) -> String {
+        let expired = "the task could not reach its group's coordinator within `session.timeout.ms`";
+        if self.failures.has_exceeded_poll_interval() {
+            "the task did not poll its consumer within `max.poll.interval.ms`".to_owned()
+        } else if let Some(failure) = self.connection_failure() {
+            format!("{expired}: {}", failure.reason)
+        } else if self.is_coordinator_unreachable() {
+            expired.to_owned()
+        } else {
+            "the task's session has expired, or its consumer group has rebalanced without it".to_owned()
+        }
+    }
+
+    fn last_committed(&self, partition: &TopicPartition) -> Option<i64> {
+        self.ledger.committed(&to_rdkafka_partition(partition))
+    }
+
+    async fn generation(&mut self) -> Option<i32> {
+        let group = self.client.if_open()?.group_view();
+        let generation = group.metadata().await.ok()?.generation_id;
+        (generation >= 0).then_some(generation)
+    }
+
     fn lag(&self) -> Option<u64> {
         Some(self.stats.lag()? + self.assignment.peeked_count() as u64)
     }

@@ -46,6 +46,8 @@ pub(crate) struct Unavailable {
     /// An assigned partition that has no leader.
     pub(crate) leaderless: Option<TopicPartition>,
     pub(crate) coordinator: bool,
+    /// Whether the coordinator is connected, but its response is overdue.
+    pub(crate) is_coordinator_silent: bool,
 }
 
 /// Facts about a client that librdkafka's statistics omit or report unreliably.

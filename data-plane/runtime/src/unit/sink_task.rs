@@ -10,12 +10,14 @@ mod beside;
 mod commit;
 mod consumer;
 mod deliver;
+mod fingerprint;
 mod growth;
 mod health;
 mod losses;
 mod notes;
 mod ordered_copy;
 mod processing;
+mod resumption;
 mod runs;
 mod side_output;
 mod start_offsets;
@@ -47,6 +49,7 @@ use self::growth::Growth;
 use self::health::HealthCheck;
 use self::notes::Notes;
 use self::processing::Processing;
+use self::resumption::Resumption;
 use self::runs::{SavedOffsets, consumer_owner};
 use self::side_output::SideOutput;
 use self::start_offsets::StartOffsets;
@@ -79,6 +82,9 @@ struct SinkLoop {
     throttle: Throttle,
     side_output: SideOutput,
     commit_due_at: Instant,
+    /// The earliest time of the next flush that an unreachable coordinator causes.
+    early_flush_at: Instant,
+    resumption: Resumption,
     saved_offsets: SavedOffsets,
     topics: ActiveTopics,
     health: HealthCheck,
@@ -152,6 +158,8 @@ async fn run_once(
         side_output: SideOutput::new(context, &start, &policy, dead_letters),
         policy,
         commit_due_at: Instant::now() + environment.settings.offset_flush_interval,
+        early_flush_at: Instant::now(),
+        resumption: Resumption::new(context, owner.clone(), &start.config),
         saved_offsets: SavedOffsets::new(context, owner),
         topics: ActiveTopics::default(),
         health: HealthCheck::new(),
@@ -228,7 +236,7 @@ impl SinkLoop {
             // Apply any seek or pause that `pre_commit` requested before consuming more records.
             self.apply_requests().await?;
         }
-        Ok(())
+        self.flush_if_unreachable().await
     }
 
     /// Reports lost records and readiness on every call, and the other findings periodically.
@@ -398,15 +406,7 @@ impl SinkLoop {
             ConsumerEvent::Idle | ConsumerEvent::Records => Ok(()),
             ConsumerEvent::Assigned(partitions) => self.open(&partitions).await,
             ConsumerEvent::Revoked(partitions) => self.revoke(&partitions).await,
-            ConsumerEvent::Lost(partitions) => {
-                warn!(
-                    partitions = partitions.len(),
-                    "partitions lost: the consumer group rebalanced without this task"
-                );
-                let closed = self.close(&partitions).await;
-                self.release(&partitions).await?;
-                closed
-            }
+            ConsumerEvent::Lost(partitions) => self.lose(&partitions).await,
         }
     }
 
@@ -420,7 +420,7 @@ impl SinkLoop {
                 .environment
                 .check_topic(&partition.topic, TopicAccess::Read)?;
         }
-        let Some(mut offsets) = self.fetch_start_offsets(partitions).await? else {
+        let Some(mut offsets) = self.find_start_offsets(partitions).await? else {
             return Ok(());
         };
         let mut start = self.add_partitions(partitions, &mut offsets).await;
@@ -492,6 +492,32 @@ impl SinkLoop {
         start
     }
 
+    /// Like [`Self::fetch_start_offsets`], but first commits what the task had written before it lost the partitions.
+    async fn find_start_offsets(&mut self, partitions: &[TopicPartition]) -> Result<Option<StartOffsets>> {
+        let Some(offsets) = self.fetch_start_offsets(partitions).await? else {
+            return Ok(None);
+        };
+        let written = self
+            .resumption
+            .take_offsets(&mut self.consumer, partitions, &offsets.committed)
+            .await;
+        if written.is_empty() {
+            return Ok(Some(offsets));
+        }
+
+        let count = written.len();
+        match self.commit_offsets(written).await {
+            Ok(()) => info!(
+                partitions = count,
+                "continuing after the records that were written before the partitions were lost"
+            ),
+            Err(error) => {
+                warn!(error = %Chain(&error), "the offsets of regained partitions were not committed; their records will be redelivered");
+            }
+        }
+        self.fetch_start_offsets(partitions).await
+    }
+
     /// Returns the offsets at which the partitions start, or `None` if the task is stopping. Waits while Kafka is
     /// unavailable, because only Kafka knows where the task must resume.
     async fn fetch_start_offsets(&mut self, partitions: &[TopicPartition]) -> Result<Option<StartOffsets>> {
@@ -556,6 +582,24 @@ impl SinkLoop {
             self.rewind().await?;
         }
         close
+    }
+
+    /// Closes lost partitions without a flush or a commit, because another task may own them by now.
+    async fn lose(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        warn!(
+            partitions = partitions.len(),
+            "partitions lost: {}",
+            self.consumer.lost_reason()
+        );
+        let closed = self.close(partitions).await;
+
+        // A seek means that the task may need written records again.
+        let sought = self.task.requests.take_seeks(partitions);
+        self.consumer.assignment.record_seeks(&sought);
+        self.resumption.note_lost(&self.consumer, partitions);
+
+        self.release(partitions).await?;
+        closed
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {

@@ -21,6 +21,7 @@ mod record_notifications;
 mod side_output;
 mod sink;
 mod sink_notes;
+mod sink_outages;
 mod source;
 mod start_failures;
 mod task_metrics;

@@ -38,6 +38,7 @@ pub(crate) struct ScriptState {
     /// What the sink finds in `open`.
     pub(crate) open_findings: Vec<Finding>,
     pub(crate) keeps_copy: bool,
+    pub(crate) has_kafka_connect_calls: bool,
     pub(crate) accepts_large_batches: bool,
     /// The contexts of the tasks that started last, if `keeps_contexts` is set.
     pub(crate) source_context: Option<SourceTaskContext>,
@@ -523,6 +524,14 @@ impl SinkTask for ListTask {
 
     fn findings(&self) -> Vec<Finding> {
         self.script.with(|s| s.findings.clone())
+    }
+
+    fn calls(&self) -> sink::SinkCalls {
+        if self.script.with(|s| s.has_kafka_connect_calls) {
+            sink::SinkCalls::KafkaConnect
+        } else {
+            sink::SinkCalls::Native
+        }
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) {

@@ -1,9 +1,11 @@
-//! Tests that records keep flowing when the whole control plane is down.
+//! Tests of tasks while the whole control plane or Kafka is down.
 
 use std::time::Duration;
 
 use reqwest::Method;
-use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
+use towpath_testkit::link::Link;
+use towpath_testkit::topics::Topics;
+use towpath_testkit::{Service, Services, free_port, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::file_connectors::Standalone;
@@ -114,6 +116,102 @@ async fn sinks_that_hang_on_stop_do_not_block_the_worker() {
     let logs = cluster.logs();
     assert!(!logs.contains("has not renewed this worker's lease"), "{logs}");
     assert!(!logs.contains("lost the control plane"), "{logs}");
+}
+
+/// A file sink whose tasks make no periodic commit.
+struct UncommittedSink {
+    cluster: Cluster,
+    topics: Topics,
+    tasks: usize,
+}
+
+impl UncommittedSink {
+    const RECORDS: usize = 20;
+
+    /// Returns once the sink has written the first records of each task's partition.
+    async fn start(kafka: &str, tasks: usize, session_ms: &str) -> Self {
+        let lines = "offset.flush.interval.ms=3600000\n".to_owned();
+        let sink = Self {
+            cluster: Cluster::start_with_lines(kafka, lines).await,
+            topics: Topics::new(kafka),
+            tasks,
+        };
+        let partitions = i32::try_from(tasks).unwrap();
+        sink.topics.create("numbers", partitions, "delete").await.unwrap();
+
+        let mut config = connector(
+            "FileStreamSink",
+            &sink.cluster.file("out.txt"),
+            ("topics", "numbers"),
+        );
+        config["tasks.max"] = tasks.to_string().into();
+        config["consumer.override.session.timeout.ms"] = session_ms.into();
+        sink.cluster.rest.create("sink", config).await;
+        sink.await_in_each_task("partitions assigned partitions=1").await;
+
+        sink.assert_delivered_once(0).await;
+        sink
+    }
+
+    async fn await_in_each_task(&self, message: &str) {
+        let has_logged = |task| times(&self.cluster, message, &format!("sink-{task}")) > 0;
+        let logged = wait_until(message, 2 * TIMEOUT, || async { (0..self.tasks).all(has_logged) }).await;
+        logged.unwrap_or_else(|error| panic!("{error}\n{}", self.cluster.logs()));
+    }
+
+    /// Produces the records from `first` on, and checks that the file has each record so far exactly once.
+    async fn assert_delivered_once(&self, first: usize) {
+        let end = first + Self::RECORDS;
+        let records =
+            Vec::from_iter((first..end).map(|number| (number.to_string(), Some(number.to_string()))));
+        self.topics.write("numbers", &records).await.unwrap();
+
+        let written = || {
+            let text = std::fs::read_to_string(self.cluster.file("out.txt")).unwrap_or_default();
+            Vec::from_iter(text.lines().filter_map(|line| line.parse::<usize>().ok()))
+        };
+        let has_all = || async { (first..end).all(|number| written().contains(&number)) };
+        wait_until("the records", TIMEOUT, has_all).await.unwrap();
+
+        let mut numbers = written();
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(0..end), "{}", self.cluster.logs());
+    }
+}
+
+const SESSION_EXPIRED: &str = "partitions lost: the task could not reach its group's coordinator";
+const RESUMED: &str = "continuing after the records that were written";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sink_repeats_no_record_after_a_silent_network_outage() {
+    let address = format!("127.0.0.1:{}", free_port().unwrap());
+    let advertised = format!("advertised.listeners=PLAINTEXT://{address}");
+    let kafka = Services::private_kafka(&advertised).await.unwrap();
+    let proxy = Services::require(&[Service::Toxiproxy]).await.unwrap();
+    let link = Link::at(&address, kafka.kafka_bootstrap(), &proxy).await.unwrap();
+    // The session must outlast the statistics interval, because only the statistics show a silent coordinator.
+    let sink = UncommittedSink::start(&address, 1, "25000").await;
+
+    link.freeze_client().await.unwrap();
+    sink.await_in_each_task(SESSION_EXPIRED).await;
+    link.thaw().await.unwrap();
+
+    sink.await_in_each_task(RESUMED).await;
+    sink.assert_delivered_once(UncommittedSink::RECORDS).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sink_tasks_repeat_no_record_after_a_broker_outage() {
+    let services = Services::private(&[Service::Kafka]).await.unwrap();
+    // The restarted broker keeps each task's partition for one session, during which the task must reconnect.
+    let sink = UncommittedSink::start(services.kafka_bootstrap(), 2, "20000").await;
+
+    services.kill(Service::Kafka).await.unwrap();
+    sink.await_in_each_task(SESSION_EXPIRED).await;
+    services.start(Service::Kafka).await.unwrap();
+
+    sink.await_in_each_task(RESUMED).await;
+    sink.assert_delivered_once(UncommittedSink::RECORDS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,6 +19,7 @@ pub(super) struct Failures {
     connection: ConnectionState,
     /// Whether the consumer was dropped from its group and has not rejoined yet.
     is_lost: bool,
+    has_exceeded_poll_interval: bool,
     last_error: Option<ErrorCode>,
 }
 
@@ -28,17 +29,24 @@ impl Failures {
             instance,
             connection,
             is_lost: false,
+            has_exceeded_poll_interval: false,
             last_error: None,
         }
     }
 
     pub(super) fn note_assigned(&mut self) {
         self.is_lost = false;
+        self.has_exceeded_poll_interval = false;
         self.connection.mark_connected();
     }
 
     pub(super) fn note_revoked(&mut self, is_lost: bool) {
         self.is_lost = is_lost;
+    }
+
+    /// Whether the consumer has left its group since its last assignment, because it was not polled in time.
+    pub(super) fn has_exceeded_poll_interval(&self) -> bool {
+        self.has_exceeded_poll_interval
     }
 
     pub(super) fn note_records(&mut self) {
@@ -78,7 +86,10 @@ impl Failures {
                 | ErrorCode::InvalidMessage
                 | ErrorCode::AutoOffsetReset
         );
-        self.is_lost |= error.code == ErrorCode::PollExceeded;
+        if error.code == ErrorCode::PollExceeded {
+            self.is_lost = true;
+            self.has_exceeded_poll_interval = true;
+        }
 
         // Being fenced restarts the task if the instance ID is generated. It is fatal if the user set
         // `group.instance.id`, which must be unique. The exception is a consumer that was dropped from its group: it

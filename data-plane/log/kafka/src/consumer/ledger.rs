@@ -235,6 +235,11 @@ impl Ledger {
         }
     }
 
+    /// The group's offset, as it was last read or written.
+    pub(super) fn committed(&self, partition: &TopicPartition) -> Option<i64> {
+        Some(self.progress.get(partition)?.committed.as_ref()?.end)
+    }
+
     pub(super) fn outdated_commits(&self, passed: &Ranges) -> Vec<TopicPartition> {
         self.progress
             .iter()

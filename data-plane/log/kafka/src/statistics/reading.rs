@@ -18,6 +18,8 @@ static LIBRARY: LazyLock<Arc<str>> = LazyLock::new(|| rdkafka::util::get_rdkafka
 const BEGIN: &str = "\"ts\":";
 /// Kafka's Java clients give a coordinator connection the node id `COORDINATOR - broker id`.
 const COORDINATOR: i32 = i32::MAX;
+/// How long a coordinator may send nothing. It normally answers a heartbeat every three to five seconds.
+const MAX_SILENCE_MICROS: f64 = 6.0 * MICROS_IN_SECOND;
 const MICROS_IN_MILLI: f64 = 1_000.0;
 const MICROS_IN_SECOND: f64 = 1_000_000.0;
 
@@ -51,6 +53,9 @@ struct Broker {
     txbytes: f64,
     rx: f64,
     rxbytes: f64,
+    /// Microseconds since the connection last received data.
+    #[serde(default)]
+    rxidle: f64,
     wakeups: f64,
     disconnects: f64,
     int_latency: Window,
@@ -134,8 +139,10 @@ impl Client {
                 partition: found.partition,
             })
         });
+        let is_silent = |broker: &Broker| broker.waitresp_cnt > 0.0 && broker.rxidle > MAX_SILENCE_MICROS;
         Unavailable {
             leaderless,
+            is_coordinator_silent: self.brokers.get("GroupCoordinator").is_some_and(is_silent),
             coordinator: self.cgrp.as_ref().is_some_and(|group| group.state != "up"),
         }
     }

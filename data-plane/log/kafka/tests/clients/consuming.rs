@@ -549,6 +549,7 @@ async fn evicted_group_member_cannot_commit_and_rejoins() {
         "the offsets of 1 partitions could not be committed: this task was removed from its consumer group"
     );
     assert!(matches!(event(reader.as_mut()).await.0, ConsumerEvent::Lost(_)));
+    assert!(reader.lost_reason().contains("`max.poll.interval.ms`"));
     reader.complete_revocation().await.unwrap();
     assigned(reader.as_mut(), &[&topic]).await;
     assert!(numbers(&read(reader.as_mut(), 100).await).into_iter().eq(0..100));

@@ -6,10 +6,14 @@ use towpath_connect::record::SinkPlace;
 use towpath_connect::{Topic, TopicPartition, TopicPartitionOffsets};
 use tracing::warn;
 
+use super::fingerprint::Fingerprint;
+
 #[derive(Clone, Copy, Debug, Default)]
 struct PartitionState {
     /// The offset after the last record that `put` accepted.
     delivered: Option<i64>,
+    /// The offset that `pre_commit` last confirmed, until it is committed.
+    written: Option<i64>,
     /// The last committed offset.
     committed: Option<i64>,
     /// The offset at which consumption started. A rewind returns here if nothing has been committed.
@@ -19,6 +23,7 @@ struct PartitionState {
     assigned_at: Option<i64>,
     /// The offset of the first record that the task reported with an error that is not tolerated.
     failed: Option<i64>,
+    last_consumed: Option<Fingerprint>,
     is_paused_by_task: bool,
 }
 
@@ -79,10 +84,13 @@ impl Assignment {
         }
     }
 
-    /// Remembers where consumption started, if this is the partition's first record.
-    pub(super) fn record_start(&mut self, partition: &TopicPartition, offset: i64) {
+    /// Notes that the records from offset `first` to `last` were consumed.
+    pub(super) fn record_consumed(&mut self, partition: &TopicPartition, first: i64, last: Fingerprint) {
         if let Some(state) = self.0.get_mut(partition) {
-            state.start.get_or_insert(offset);
+            state.start.get_or_insert(first);
+            state.last_consumed = Some(last);
+            // The consumer moves back by itself if the log was truncated. These offsets then hold other records.
+            state.written.take_if(|written| first < *written);
         }
     }
 
@@ -105,16 +113,48 @@ impl Assignment {
     pub(super) fn forget_delivered(&mut self) {
         for state in self.0.values_mut() {
             state.delivered = None;
+            state.written = None;
         }
     }
 
+    /// Notes offsets that may be committed.
+    pub(super) fn record_written(&mut self, offsets: &TopicPartitionOffsets) {
+        self.update(offsets, |state, offset| state.written = Some(offset));
+    }
+
+    /// Forgets the written offsets of these partitions, because a newer `pre_commit` has answered for them.
+    pub(super) fn forget_written(&mut self, answer: &TopicPartitionOffsets) {
+        self.update(answer, |state, _| state.written = None);
+    }
+
+    /// Returns the offsets that `pre_commit` has confirmed, but that are not committed yet.
+    pub(super) fn written(&self) -> TopicPartitionOffsets {
+        let all = self.0.iter();
+        all.filter_map(|(partition, state)| Some((partition.clone(), state.written?)))
+            .collect()
+    }
+
+    /// Whether `put` has accepted records that `pre_commit` has not confirmed.
+    pub(super) fn has_unconfirmed(&self) -> bool {
+        let mut states = self.0.values();
+        states.any(|state| state.delivered > state.written.or(state.committed).or(state.start))
+    }
+
+    pub(super) fn last_consumed(&self, partition: &TopicPartition) -> Option<Fingerprint> {
+        self.0.get(partition)?.last_consumed
+    }
+
     pub(super) fn record_committed(&mut self, offsets: &TopicPartitionOffsets) {
-        self.update(offsets, |state, offset| state.committed = Some(offset));
+        self.update(offsets, |state, offset| {
+            state.committed = Some(offset);
+            state.written = None;
+        });
     }
 
     pub(super) fn record_seeks(&mut self, offsets: &TopicPartitionOffsets) {
         self.update(offsets, |state, offset| {
             state.delivered = Some(offset);
+            state.written = None;
             state.committed = None;
             state.assigned_at = None;
             state.start = Some(offset);
@@ -129,6 +169,7 @@ impl Assignment {
         };
         if let Some(state) = self.0.get_mut(&partition) {
             state.failed = Some(state.failed.map_or(place.offset, |first| first.min(place.offset)));
+            state.written.take_if(|written| place.offset < *written);
         }
     }
 

@@ -9,6 +9,7 @@ use towpath_connect::{SinkRecord, Topic, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::ConsumedRecord;
 
 use super::assignment::Assignment;
+use super::fingerprint::Fingerprint;
 use super::processing::{FailedRecord, Processing};
 use super::traced::SinkTraces;
 use crate::limits::Throttle;
@@ -160,9 +161,9 @@ impl Batch {
         for run in self.consumed.chunk_by(same) {
             let [first, ..] = run else { continue };
             let partition = partition_of(first);
-            assignment.record_start(&partition, first.offset);
-            let next = run.last().map_or(first.offset, |last| last.offset) + 1;
-            self.positions.insert(partition, next);
+            let last = run.last().unwrap_or(first);
+            assignment.record_consumed(&partition, first.offset, Fingerprint::new(last));
+            self.positions.insert(partition, last.offset + 1);
         }
         self.consumed.len()
     }

@@ -1,6 +1,7 @@
 //! Asks a sink task which records it has written, and commits their offsets: periodically, and when partitions close.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_clock::now;
@@ -11,6 +12,9 @@ use tracing::{debug, warn};
 
 use super::SinkLoop;
 
+/// The minimum time between the calls of `pre_commit` that an unreachable coordinator causes.
+const EARLY_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The outcomes of [`SinkLoop::commit_and_close`]. The task has been asked to close the partitions in any case.
 pub(super) struct Closed {
     pub(super) commit: Result<()>,
@@ -18,9 +22,34 @@ pub(super) struct Closed {
 }
 
 impl SinkLoop {
-    /// The periodic commit. If `pre_commit` fails, the error is logged and the uncommitted records are redelivered.
+    /// The periodic commit.
     pub(super) async fn commit(&mut self) -> Result<()> {
         self.commit_due_at = Instant::now() + self.context.environment.settings.offset_flush_interval;
+        if let Some(written) = self.flush().await? {
+            self.consumer.follow_sink_commits(&written).await;
+            self.try_commit_offsets(self.consumer.assignment.written()).await;
+        }
+        Ok(())
+    }
+
+    /// Flushes the task while its coordinator is unreachable, so that it can [resume](super::resumption) if it loses its
+    /// partitions. After that loss it must not flush, because it could overwrite what a new owner has written.
+    pub(super) async fn flush_if_unreachable(&mut self) -> Result<()> {
+        let is_due = self.consumer.is_coordinator_unreachable()
+            && Instant::now() >= self.early_flush_at
+            && self.consumer.assignment.has_unconfirmed();
+        if is_due {
+            self.flush().await?;
+            self.early_flush_at = Instant::now() + EARLY_FLUSH_INTERVAL;
+            self.apply_requests().await?;
+        }
+        Ok(())
+    }
+
+    /// Calls `pre_commit`, and records the offsets that may be committed. Returns the task's answer, or `None` if
+    /// nothing may be committed now. If `pre_commit` fails, the error is logged and the uncommitted records are
+    /// redelivered.
+    async fn flush(&mut self) -> Result<Option<TopicPartitionOffsets>> {
         // Apply pending seeks before committing, because a backward seek means that the task needs already delivered
         // records again.
         let sought = self
@@ -31,30 +60,29 @@ impl SinkLoop {
 
         let delivered = self.consumer.assignment.delivered(|_| true);
         if delivered.is_empty() {
-            self.try_commit_offsets(delivered).await;
-            return Ok(());
+            return Ok(Some(delivered));
         }
         if !self.may_pre_commit().await? {
-            return Ok(());
+            return Ok(None);
         }
 
         let written = self.pre_commit(&delivered).await;
         self.take_reported().await?;
-        let offsets = match written {
-            Ok(written) => {
-                self.consumer.follow_sink_commits(&written).await;
-                self.confirm_written(&delivered, written)
-            }
+        let written = match written {
+            Ok(written) => written,
             Err(error) => {
                 warn!(error = %Chain(&error), "the sink failed to flush before a commit; rewinding to the last committed offsets");
-                return self.rewind().await;
+                return self.rewind().await.map(|()| None);
             }
         };
 
-        if self.side_output.flush().await? {
-            self.try_commit_offsets(offsets).await;
+        self.consumer.assignment.forget_written(&written);
+        let offsets = self.confirm_written(&delivered, written.clone());
+        if !self.side_output.flush().await? {
+            return Ok(None);
         }
-        Ok(())
+        self.consumer.assignment.record_written(&offsets);
+        Ok(Some(written))
     }
 
     /// Commits and closes partitions, in the order that the task expects.
@@ -107,7 +135,9 @@ impl SinkLoop {
         let reported = self.take_reported().await;
         let committed = async {
             let Some(written) = written? else { return Ok(()) };
-            let offsets = self.confirm_written(delivered, written);
+            self.consumer.assignment.forget_written(&written);
+            let mut offsets = self.consumer.assignment.written();
+            offsets.extend(self.confirm_written(delivered, written));
             if !self.side_output.flush().await? {
                 return Ok(());
             }
@@ -153,7 +183,7 @@ impl SinkLoop {
 
     /// Commits the `written` offsets. Also advances the other partitions' committed offsets past transaction markers
     /// and expired records.
-    async fn commit_offsets(&mut self, written: TopicPartitionOffsets) -> Result<()> {
+    pub(super) async fn commit_offsets(&mut self, written: TopicPartitionOffsets) -> Result<()> {
         let mut offsets = self.consumer.outdated_commits();
         offsets.extend(written);
         if offsets.is_empty() {

@@ -111,6 +111,22 @@ impl Consumer {
         self.connection.is_blocked()
     }
 
+    pub(super) fn is_coordinator_unreachable(&self) -> bool {
+        self.client.is_coordinator_unreachable()
+    }
+
+    pub(super) fn lost_reason(&self) -> String {
+        self.client.lost_reason()
+    }
+
+    pub(super) fn last_committed(&self, partition: &TopicPartition) -> Option<i64> {
+        self.client.last_committed(partition)
+    }
+
+    pub(super) async fn generation(&mut self) -> Option<i32> {
+        self.client.generation().await
+    }
+
     pub(super) fn missing_input(&self) -> Option<Finding> {
         self.client.missing_input()
     }
