@@ -9,6 +9,7 @@ pub mod locks;
 pub mod mysql;
 pub mod postgres;
 pub mod read_only;
+pub mod silence;
 pub mod stored;
 pub mod table;
 pub mod url;

@@ -1,4 +1,4 @@
-//! Limits how long a sink's statements wait for the locks of other sessions, and how long it can keep its own.
+//! Limits how long a sink's statements wait for the locks of other sessions.
 
 use crate::connection::Connection;
 use crate::database::Database;
@@ -6,8 +6,6 @@ use crate::error::DbError;
 
 const POSTGRES_LOCK_NOT_AVAILABLE: &str = "55P03";
 const MYSQL_LOCK_WAIT_TIMEOUT: u16 = 1205;
-/// How long a session may be idle while it holds locks.
-const IDLE_SECONDS: u32 = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockWait {
@@ -57,36 +55,8 @@ impl LockWait {
     }
 }
 
-/// Statements that make the server end an idle session that holds locks. A worker that freezes or loses its network
-/// would otherwise block its successor for good. Each is empty, or ends with a semicolon.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IdleLimit {
-    /// To run before taking a lock. In PostgreSQL, it must follow `BEGIN`.
-    pub set: String,
-    /// To run in the request that releases the locks. MySQL's limit also applies between transactions.
-    pub lift: String,
-}
-
-impl IdleLimit {
-    /// A limit in the connection properties takes precedence.
-    pub fn new(connection: &Connection) -> Self {
-        const POSTGRES: &str = "idle_in_transaction_session_timeout";
-        match connection.url.database {
-            Database::Postgres if !is_configured(connection, "options", POSTGRES) => Self {
-                set: format!("SET LOCAL {POSTGRES} = '{IDLE_SECONDS}s'; "),
-                lift: String::new(),
-            },
-            Database::MySql if !is_configured(connection, "sessionVariables", "wait_timeout") => Self {
-                set: format!("SET SESSION wait_timeout = {IDLE_SECONDS}; "),
-                lift: "SET SESSION wait_timeout = DEFAULT; ".to_owned(),
-            },
-            Database::Postgres | Database::MySql | Database::Sqlite => Self::default(),
-        }
-    }
-}
-
 /// Whether the connection property sets the server variable.
-fn is_configured(connection: &Connection, property: &str, variable: &str) -> bool {
+pub(crate) fn is_configured(connection: &Connection, property: &str, variable: &str) -> bool {
     let configured = connection.properties.get(property).unwrap_or_default();
     let mut words = configured.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words.any(|word| word.eq_ignore_ascii_case(variable))

@@ -19,15 +19,15 @@ use towpath_database::postgres::options::connect_timeout;
 
 use crate::connection::{Connection, Isolation};
 use crate::error::DbError;
+use crate::silence::{POSTGRES_IDLE, POSTGRES_SEND, SilenceTimeouts};
 use crate::watchdog::Watchdog;
 
 const LOGGER: &str = "towpath_jdbc::postgres";
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A query that returns the `SET LOCAL` statements to disable server and role timeouts. A read lasts until the task has
-/// consumed all of its rows, so those timeouts must not abort it. Timeouts set in the URL are kept.
-const LIFT_LIMITS: &str = "SELECT string_agg(format('SET LOCAL %I = 0', name), '; ') FROM pg_catalog.pg_settings \
-     WHERE name IN ('statement_timeout', 'transaction_timeout') AND setting <> '0' AND source <> 'client'";
+/// A query for the timeouts of the server and the role. It omits those that the URL sets, which are kept.
+const TIMEOUTS: &str = "SELECT name, setting FROM pg_catalog.pg_settings WHERE source <> 'client' AND name IN \
+     ('statement_timeout', 'transaction_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout')";
 
 #[expect(missing_debug_implementations, reason = "it holds a login")]
 pub struct PostgresClient {
@@ -39,8 +39,9 @@ pub struct PostgresClient {
     /// The hosts and database name, for error messages.
     pub display_url: String,
     watchdog: Arc<Watchdog>,
-    /// The SQL that disables timeouts during a read; `None` if there are no timeouts.
-    lift_limits: Option<String>,
+    /// The SQL that disables timeouts during a read, which lasts until the task has consumed all of its rows.
+    lift_limits: String,
+    silence: SilenceTimeouts,
     /// Whether a read is unfinished, so that the connection may still have rows in flight.
     pub is_reading: bool,
     /// The optional queries that the server has rejected.
@@ -65,15 +66,35 @@ impl PostgresClient {
                 connect_timeout(&connection.properties),
                 options::socket_timeout(connection),
             ),
-            lift_limits: None,
+            lift_limits: String::new(),
+            silence: SilenceTimeouts::None,
             is_reading: false,
             unsupported: Vec::new(),
         };
         session.prepare_session(connection.isolation).await?;
-        // A server that is only wire-compatible with PostgreSQL may not support this query.
-        let limits = session.rows_if_supported(LIFT_LIMITS).await?;
-        session.lift_limits = limits.and_then(|rows| rows.first()?.get(0));
+        session.read_timeouts().await?;
         Ok(session)
+    }
+
+    async fn read_timeouts(&mut self) -> Result<(), DbError> {
+        // A server that is only wire-compatible with PostgreSQL may not support this query.
+        let rows = self.rows_if_supported(TIMEOUTS).await?.unwrap_or_default();
+        let parse = |row: &Row| {
+            Some((
+                row.try_get(0).ok()?,
+                row.try_get::<_, &str>(1).ok()?.parse().ok()?,
+            ))
+        };
+        let (silence, limits): (Vec<(String, u64)>, Vec<_>) = rows
+            .iter()
+            .filter_map(parse)
+            .partition(|(name, _): &(String, u64)| [POSTGRES_IDLE, POSTGRES_SEND].contains(&name.as_str()));
+
+        let enabled = limits.iter().filter(|(_, millis)| *millis > 0);
+        let lifts: Vec<_> = enabled.map(|(name, _)| format!("SET LOCAL {name} = 0")).collect();
+        self.lift_limits = lifts.join("; ");
+        self.silence = SilenceTimeouts::Postgres(silence);
+        Ok(())
     }
 
     async fn prepare_session(&self, isolation: Isolation) -> Result<(), DbError> {
@@ -90,7 +111,21 @@ impl PostgresClient {
 
     /// The statements that disable the server's timeouts for one transaction. Empty if it has none.
     pub fn lift_limits(&self) -> &str {
-        self.lift_limits.as_deref().unwrap_or_default()
+        &self.lift_limits
+    }
+
+    pub fn silence_timeouts(&self) -> &SilenceTimeouts {
+        &self.silence
+    }
+
+    /// Terminates the login's other sessions in this database that satisfy `condition`, which refers to the columns of
+    /// `pg_stat_activity`. Returns their number.
+    pub async fn terminate_sessions(&self, condition: &str) -> Result<usize, DbError> {
+        let sql = format!(
+            "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity WHERE ({condition}) \
+             AND datname = pg_catalog.current_database() AND usename = session_user AND pid <> pg_catalog.pg_backend_pid()"
+        );
+        Ok(self.texts(&sql).await?.len())
     }
 
     /// Runs statements, and returns their rows as texts. A null becomes an empty text.

@@ -255,7 +255,7 @@ impl Lock {
             .as_ref()
             .is_err_and(|error| error.remedy() == Remedy::Reconnect)
         {
-            store.run(&self.unlock).await?;
+            locks::release(store, &self.unlock).await?;
         }
         altered
     }
@@ -269,6 +269,7 @@ pub(crate) async fn lock(
 ) -> Result<Lock, DbError> {
     let database = settings.database();
     let limit = locks::limits(
+        store,
         settings.lock_timeouts.alteration_wait(table),
         &settings.connection,
     );
@@ -294,7 +295,7 @@ pub(crate) async fn lock(
         return Err(DbError::Busy("another task is altering a table".into()));
     }
     Ok(Lock {
-        unlock: locks::release(&format!("DO RELEASE_LOCK({MYSQL_LOCK})"), &settings.connection),
+        unlock: format!("DO RELEASE_LOCK({MYSQL_LOCK})"),
     })
 }
 

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
+use towpath_connect::error::Chain;
 use towpath_sql_client::connection::Connection;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
-use towpath_sql_client::locks::IdleLimit;
 pub(crate) use towpath_sql_client::locks::{LockWait, is_timeout};
+use towpath_sql_client::silence::TARGET_LIMIT;
 use towpath_sql_client::table::TableId;
 
 use super::store::Store;
@@ -18,13 +19,29 @@ const FIRST_LONG_WAIT_SECONDS: u32 = 5;
 const MAX_WAIT_FACTOR: u32 = 8;
 
 /// Returns the statements that limit the wait for locks, and how long an idle session keeps them.
-pub(crate) fn limits(wait: LockWait, connection: &Connection) -> String {
-    wait.sql(connection) + &IdleLimit::new(connection).set
+pub(crate) fn limits(store: &dyn Store, wait: LockWait, connection: &Connection) -> String {
+    wait.sql(connection) + &store.silence_timeouts().limit_idle(TARGET_LIMIT)
 }
 
 /// Returns the request for `statement`, which releases the locks that were taken under [`limits`].
-pub(crate) fn release(statement: &str, connection: &Connection) -> String {
-    IdleLimit::new(connection).lift + statement
+pub(crate) fn releasing(store: &dyn Store, statement: &str) -> String {
+    store.silence_timeouts().restore_idle(TARGET_LIMIT) + statement
+}
+
+/// Runs `statement`, which releases the locks that were taken under [`limits`].
+pub(crate) async fn release(store: &mut dyn Store, statement: &str) -> Result<(), DbError> {
+    let sql = releasing(store, statement);
+    store.run(&sql).await
+}
+
+/// Ends the sessions of frozen tasks that the server's timeout misses. Call this after a lock timeout, outside of a
+/// transaction. A failure only delays the task.
+pub(crate) async fn end_stalled_writers(store: &mut dyn Store) {
+    match store.end_stalled_writers().await {
+        Ok(0) => {}
+        Ok(sessions) => tracing::warn!(sessions, "ended the sessions of frozen tasks, which held locks"),
+        Err(error) => tracing::debug!(error = %Chain(&error), "cannot end the sessions of frozen tasks"),
+    }
 }
 
 /// Counts each table's consecutive lock timeouts, to decide how long the next attempt waits. A brief wait never

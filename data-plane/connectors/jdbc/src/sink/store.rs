@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use towpath_sql_client::error::DbError;
+use towpath_sql_client::silence::SilenceTimeouts;
 use towpath_sql_client::table::TableId;
 
 use super::capacity::Check;
@@ -308,6 +309,16 @@ pub(crate) trait Store: Send {
             .unique_keys_many(&[table])
             .await?
             .and_then(|mut keys| keys.pop()))
+    }
+
+    fn silence_timeouts(&self) -> &SilenceTimeouts {
+        &SilenceTimeouts::None
+    }
+
+    /// Ends the writing sessions whose client has stopped in the middle of a request, if no timeout of the server does.
+    /// Returns their number.
+    async fn end_stalled_writers(&mut self) -> Result<usize, DbError> {
+        Ok(0)
     }
 
     /// Runs a statement that returns no rows.

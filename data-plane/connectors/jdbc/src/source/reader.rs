@@ -16,7 +16,7 @@ use towpath_sql_client::error::{DbError, Remedy};
 
 use super::engines;
 use super::outages::Outages;
-use super::session::{Session, within};
+use super::session::{ReaderId, Session, within};
 use super::work::Work;
 
 /// The timeout for checking an idle connection.
@@ -26,6 +26,7 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 pub(crate) struct Reader {
+    id: ReaderId,
     work: Work,
     /// The connection. It stays in this field during a read, so that it can be closed if the read is cancelled.
     session: Option<Box<dyn Session>>,
@@ -48,9 +49,15 @@ pub(crate) enum ReaderState {
 }
 
 impl Reader {
-    pub(crate) fn new(work: Work, session: Box<dyn Session>, run: watch::Receiver<Option<u64>>) -> Self {
+    pub(crate) fn new(
+        id: ReaderId,
+        work: Work,
+        session: Box<dyn Session>,
+        run: watch::Receiver<Option<u64>>,
+    ) -> Self {
         let max_backoff = work.settings.connection.backoff.clamp(FIRST_BACKOFF, MAX_BACKOFF);
         Self {
+            id,
             work,
             session: Some(session),
             outage: None,
@@ -79,6 +86,7 @@ impl Reader {
     }
 
     async fn read_in_turn(&mut self) -> Option<ConnectorError> {
+        self.take_over().await;
         loop {
             let index = self.next_due().await?;
             match self.turn(index).await {
@@ -89,6 +97,22 @@ impl Reader {
                 },
             }
         }
+    }
+
+    /// Ends the read of a frozen predecessor, which would block DDL. Only a new task does this, so that two connectors
+    /// with the same name cannot keep interrupting each other.
+    async fn take_over(&mut self) {
+        let Some(session) = &mut self.session else {
+            return;
+        };
+        match session.end_earlier_reads(self.id).await {
+            Ok(false) => {}
+            Ok(true) => tracing::info!("ended the session of an earlier run of this task"),
+            Err(error) => {
+                tracing::info!(error = %Chain(&error), "cannot end the session of an earlier run of this task");
+            }
+        }
+        register(session.as_mut(), self.id).await;
     }
 
     /// Waits until a table is due, and returns its index. Returns `None` if the task has stopped.
@@ -126,9 +150,12 @@ impl Reader {
 
         let session = match &mut self.session {
             Some(session) => session,
-            None => self
-                .session
-                .insert(engines::open(&self.work.settings.connection).await?),
+            None => {
+                let opened = engines::open(&self.work.settings.connection).await?;
+                let session = self.session.insert(opened);
+                register(session.as_mut(), self.id).await;
+                session
+            }
         };
 
         let held = match self.work.read(session.as_mut(), index).await {
@@ -212,6 +239,13 @@ impl Reader {
         self.work.outages.note(source, error);
         sleep(self.backoff.next_wait()).await;
         Ok(())
+    }
+}
+
+/// Registers the session, if the server allows it. The next request detects a lost connection.
+async fn register(session: &mut dyn Session, id: ReaderId) {
+    if let Err(error) = session.register(id).await {
+        tracing::debug!(error = %Chain(&error), "a later run of this task will not find this session");
     }
 }
 

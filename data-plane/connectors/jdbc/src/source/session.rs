@@ -1,13 +1,16 @@
 //! The database-independent connection interface that the source connector and its tasks use.
 
+use std::fmt;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::timeout;
+use towpath_connect::SourceTaskContext;
 use towpath_java_time::moment::Moment;
 use towpath_sql_client::connection::Connection;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::table::TableId;
+use twox_hash::XxHash64;
 
 use super::fence::{Ahead, Upcoming, UpcomingTimes};
 use super::rows::RowSink;
@@ -48,11 +51,41 @@ impl IdStorage {
     }
 }
 
+/// Identifies the sessions of a task across its runs, and on any worker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReaderId(u64);
+
+impl ReaderId {
+    pub(crate) fn new(context: &SourceTaskContext, connection: &Connection) -> Self {
+        // Include the database, because MySQL's named locks belong to the whole server.
+        let database = connection.url.name.as_deref().unwrap_or_default();
+        let name = format!("{}\0{}\0{database}", context.connector(), context.task());
+        Self(XxHash64::oneshot(0, name.as_bytes()))
+    }
+}
+
+impl fmt::Display for ReaderId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
 /// A database connection. Discard it after an error whose `DbError::remedy` is `Reconnect`.
 #[async_trait]
 pub(crate) trait Session: Send {
     /// Checks that the connection still works.
     async fn check(&mut self) -> Result<(), DbError>;
+
+    /// Marks the session's reads, so that a later run of the task can end them.
+    async fn register(&mut self, _reader: ReaderId) -> Result<(), DbError> {
+        Ok(())
+    }
+
+    /// Ends the reads of the task's earlier runs, and returns whether there were any. No timeout can do that, because
+    /// the server cannot tell a frozen worker from backpressure.
+    async fn end_earlier_reads(&mut self, _reader: ReaderId) -> Result<bool, DbError> {
+        Ok(false)
+    }
 
     /// Lists the tables of all types in the selected schemas or databases, in no particular order.
     async fn tables(&mut self, selection: &Selection) -> Result<Vec<FoundTable>, DbError>;

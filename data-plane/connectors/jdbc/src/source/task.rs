@@ -24,6 +24,7 @@ use super::offset::{Partition, Position};
 use super::outages::Outages;
 use super::reader::{self, Reader, ReaderState};
 use super::rows::{Delivery, Route};
+use super::session::ReaderId;
 use super::settings::Settings;
 use super::work::{Reading, StartOffset, Work};
 use crate::keys::Flavour;
@@ -110,6 +111,7 @@ impl SourceTask for JdbcSourceTask {
         let run = watch::Sender::new(context.current_run());
 
         let reader = Reader::new(
+            ReaderId::new(&context, &settings.connection),
             Work::new(settings, readings, out, starts),
             session,
             run.subscribe(),

@@ -250,6 +250,22 @@ impl Postgres {
             .unwrap_or_else(|error| panic!("{sql}: {error:?}"));
     }
 
+    /// Runs statements in another session, and meanwhile blocks the test's runtime with all of its tasks.
+    pub(crate) fn run_while_frozen(&self, sql: &str) {
+        let run = async {
+            Self::open_on(self.server.clone(), &self.name)
+                .await
+                .run(sql)
+                .await;
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+                runtime.unwrap().block_on(run);
+            });
+        });
+    }
+
     /// Opens a separate connection, which can hold a transaction open.
     pub(crate) async fn writer(&self) -> (Client, JoinSet<()>) {
         connect(&self.server, &self.name).await

@@ -11,6 +11,7 @@ mod discovery;
 mod driver_properties;
 mod events;
 mod fake_mysql;
+mod frozen_workers;
 mod idle_polls;
 mod kafka;
 mod late_rows;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::runtime::Builder;
 use towpath_testkit::{Services, wait_until};
 
 use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite, mysql_service, sequence};
@@ -303,7 +302,7 @@ async fn active_postgres_read_yields_to_ddl() {
 #[tokio::test]
 async fn postgres_ends_the_read_of_a_frozen_worker() {
     let (db, mut pipeline, read) = start_guarded_read(1).await;
-    migrate_while_frozen(&db);
+    db.run_while_frozen(MIGRATION);
     assert_continues_after_migration(&mut pipeline, read).await;
     pipeline.stop().await;
 }
@@ -312,7 +311,7 @@ async fn postgres_ends_the_read_of_a_frozen_worker() {
 async fn read_that_is_terminated_within_a_position_loses_no_row() {
     // Only the last row has another position.
     let (db, mut pipeline, mut read) = start_guarded_read(WIDE_ROWS).await;
-    migrate_while_frozen(&db);
+    db.run_while_frozen(MIGRATION);
     while read.last() != Some(&i64::try_from(WIDE_ROWS).unwrap()) {
         read.extend(ids(&pipeline.take_at_least(1).await));
     }
@@ -320,23 +319,4 @@ async fn read_that_is_terminated_within_a_position_loses_no_row() {
     read.dedup();
     assert_eq!(read.len(), WIDE_ROWS);
     pipeline.stop().await;
-}
-
-fn migrate_while_frozen(db: &Postgres) {
-    let migrate = async {
-        Postgres::open_on(db.server.clone(), &db.name)
-            .await
-            .run(MIGRATION)
-            .await;
-    };
-    // This blocks the test's runtime, with all of the connector's tasks.
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap()
-                .block_on(migrate);
-        });
-    });
 }

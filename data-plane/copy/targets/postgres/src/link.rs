@@ -10,6 +10,7 @@ use towpath_sql_client::connection::{Connection, OPEN_TIMEOUT};
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::locks::{LockWait, is_timeout};
 use towpath_sql_client::postgres::PostgresClient;
+use towpath_sql_client::silence::TARGET_LIMIT;
 
 use crate::errors::is_permanent;
 
@@ -67,6 +68,11 @@ impl Link {
     /// The statements that disable the server's timeouts until the connection ends. They are unsafe behind a pooler.
     pub(super) fn session_limits(&self) -> String {
         self.session.lift_limits().replace("SET LOCAL", "SET")
+    }
+
+    /// The statements that end the transaction if the worker freezes while the server sends rows.
+    pub(super) fn limit_sends(&self) -> String {
+        self.session.silence_timeouts().limit_sends(TARGET_LIMIT)
     }
 
     /// The statements that begin one of the sink's transactions.

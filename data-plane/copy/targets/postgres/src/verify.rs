@@ -168,8 +168,9 @@ impl TargetReader for Reader {
 
     async fn begin(&mut self) -> Result<Option<SinkState>> {
         let settings = self.link().settings();
+        let sends = self.link().limit_sends();
         let sql = format!(
-            "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {settings}; {TIMEOUTS}; SAVEPOINT unlocked"
+            "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {settings}; {TIMEOUTS}; {sends}SAVEPOINT unlocked"
         );
         self.run(&sql).await?;
         SinkState::from_stored(&state::read(self.link(), &self.schema).await.map_err(read_error)?)

@@ -14,6 +14,7 @@ use towpath_sql_client::connection::Connection;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, RowError};
 use towpath_sql_client::mysql::{MySqlClient, errors, watched};
+use towpath_sql_client::silence::SilenceTimeouts;
 use towpath_sql_client::table::TableId;
 
 use crate::sink::store::{
@@ -46,6 +47,7 @@ const SLOTS_PER_QUERY: usize = 1000;
 
 pub(crate) struct MySqlStore {
     session: MySqlClient,
+    silence: SilenceTimeouts,
     literals: Literals,
     /// The maximum request length that the server accepts.
     max_bytes: usize,
@@ -108,6 +110,7 @@ impl MySqlStore {
         };
 
         let mut store = Self {
+            silence: SilenceTimeouts::from_mysql(&mut session, connection).await?,
             session,
             literals,
             max_bytes: packet.saturating_sub(PACKET_MARGIN).max(PACKET_MARGIN),
@@ -169,6 +172,10 @@ impl Store for MySqlStore {
         tables: &[&TableId],
     ) -> Result<Option<Vec<Vec<UniqueKey>>>, DbError> {
         catalog::unique_keys(&mut self.session, tables).await.map(Some)
+    }
+
+    fn silence_timeouts(&self) -> &SilenceTimeouts {
+        &self.silence
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {

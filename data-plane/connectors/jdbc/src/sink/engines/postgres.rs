@@ -18,6 +18,7 @@ use tokio_postgres::types::{ToSql, Type};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::postgres::PostgresClient;
+use towpath_sql_client::silence::{SilenceTimeouts, TARGET_LIMIT};
 use towpath_sql_client::table::TableId;
 
 use crate::sink::cell::Cell;
@@ -53,6 +54,22 @@ impl Store for PostgresClient {
         tables: &[&TableId],
     ) -> Result<Option<Vec<Vec<UniqueKey>>>, DbError> {
         catalog::unique_keys(self, tables).await.map(Some)
+    }
+
+    fn silence_timeouts(&self) -> &SilenceTimeouts {
+        PostgresClient::silence_timeouts(self)
+    }
+
+    /// A session that waits for the rest of a statement's parameters counts as active. A `COPY` also waits for its
+    /// client, but this sink sends none.
+    async fn end_stalled_writers(&mut self) -> Result<usize, DbError> {
+        let condition = format!(
+            "application_name = pg_catalog.current_setting('application_name') AND backend_xid IS NOT NULL \
+             AND state = 'active' AND wait_event = 'ClientRead' AND query !~* '^[[:space:]]*COPY' \
+             AND query_start < pg_catalog.now() - interval '{} s'",
+            TARGET_LIMIT.as_secs()
+        );
+        self.terminate_sessions(&condition).await
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {

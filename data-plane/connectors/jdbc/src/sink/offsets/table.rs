@@ -49,8 +49,6 @@ pub(super) struct OffsetsTable {
     name: String,
     connector: String,
     lock_limit: String,
-    /// The statements that commit a write transaction.
-    commit: String,
     /// The [`CHECK_COLUMNS`] that the table lacked when it was last inspected.
     missing_columns: Vec<&'static str>,
     alter_failed_at: Option<Instant>,
@@ -71,7 +69,6 @@ impl OffsetsTable {
             id,
             connector: stored_name(connector),
             lock_limit: LockWait::Alteration.sql(&settings.connection),
-            commit: locks::release("COMMIT", &settings.connection),
             missing_columns: CHECK_COLUMNS.to_vec(),
             alter_failed_at: None,
         }))
@@ -264,8 +261,9 @@ impl OffsetsTable {
 
     /// Like [`Self::write`], and commits the open transaction in the same request.
     pub(super) async fn write_and_commit(&self, store: &mut dyn Store, rows: &Rows) -> Result<(), DbError> {
+        let commit = locks::releasing(store, "COMMIT");
         store
-            .run(&format!("{}; {}", self.upsert_sql(rows, None), self.commit))
+            .run(&format!("{}; {commit}", self.upsert_sql(rows, None)))
             .await
     }
 

@@ -48,9 +48,7 @@ impl Started {
             return written;
         }
         if written.is_err()
-            && let Err(error) = store
-                .run(&locks::release("ROLLBACK", &self.settings.connection))
-                .await
+            && let Err(error) = locks::release(store.as_mut(), "ROLLBACK").await
             && error.remedy() == Remedy::Reconnect
         {
             if matches!(written, Err(BatchError::Db(_))) {
@@ -58,6 +56,13 @@ impl Started {
             }
             store.close().await;
             return written;
+        }
+
+        let is_locked = written.as_ref().is_err_and(|failure| {
+            matches!(failure, BatchError::Locked { .. }) || failure.db_error().is_some_and(locks::is_timeout)
+        });
+        if is_locked {
+            locks::end_stalled_writers(store.as_mut()).await;
         }
         self.store = Some(store);
         written
@@ -125,9 +130,7 @@ impl Started {
                 },
             }
 
-            store
-                .run(&locks::release("ROLLBACK", &self.settings.connection))
-                .await?;
+            locks::release(store, "ROLLBACK").await?;
             // Refresh after a rejected row too, so that no record is rejected because of an outdated column type.
             self.forget_tables();
             self.confirm_positions(store, records).await?;
@@ -339,14 +342,8 @@ impl Started {
             LockWait::Write
         };
         let settings = &self.settings;
-        writer::begin_with(
-            store,
-            settings.database(),
-            settings.clocks.zone,
-            pass,
-            &locks::limits(wait, &settings.connection),
-        )
-        .await
+        let limits = locks::limits(store, wait, &settings.connection);
+        writer::begin_with(store, settings.database(), settings.clocks.zone, pass, &limits).await
     }
 
     async fn transact(
@@ -506,9 +503,7 @@ impl Started {
         }
 
         let Some(offsets) = &mut self.offsets else {
-            return Ok(store
-                .run(&locks::release("COMMIT", &self.settings.connection))
-                .await?);
+            return Ok(locks::release(store, "COMMIT").await?);
         };
 
         // Watch the tables only in upsert mode. Other sinks append records to tables that their users may drop on

@@ -20,7 +20,7 @@ use towpath_sql_client::table::TableId;
 
 use crate::source::fence::{Ahead, Upcoming, UpcomingTimes};
 use crate::source::rows::RowSink;
-use crate::source::session::{ColumnFacts, FoundTable, Session};
+use crate::source::session::{ColumnFacts, FoundTable, ReaderId, Session};
 use crate::source::settings::Selection;
 use crate::source::statement::{Bind, Statement};
 use crate::source::temporal::Temporal;
@@ -76,6 +76,11 @@ impl MySqlSession {
     }
 }
 
+/// The named lock that a task's session holds, as an SQL literal.
+fn lock_name(reader: ReaderId) -> String {
+    format!("'towpath-read-{reader}'")
+}
+
 /// Converts the bind values. MySQL values have no time zone, so instants are bound as local time in the column's zone.
 fn bind_values(
     statement: &Statement,
@@ -109,6 +114,29 @@ impl Session for MySqlSession {
         let (conn, watchdog) = self.db.conn()?;
         let result = watched(watchdog, conn.ping()).await;
         result.map_err(|error| errors::lost(error, &self.db.display_url))
+    }
+
+    async fn register(&mut self, reader: ReaderId) -> Result<(), DbError> {
+        // Wait a second, because a session that was just killed may still hold the lock.
+        self.db
+            .run(&format!("DO GET_LOCK({}, 1)", lock_name(reader)))
+            .await
+    }
+
+    async fn end_earlier_reads(&mut self, reader: ReaderId) -> Result<bool, DbError> {
+        let holder = format!("IS_USED_LOCK({})", lock_name(reader));
+        if self
+            .db
+            .texts(&format!("SELECT {holder}"))
+            .await?
+            .pop()
+            .flatten()
+            .is_none()
+        {
+            return Ok(false);
+        }
+        // Let the server look up the ID again, because behind a proxy, it could belong to another client.
+        self.db.run(&format!("KILL {holder}")).await.map(|()| true)
     }
 
     async fn tables(&mut self, selection: &Selection) -> Result<Vec<FoundTable>, DbError> {

@@ -21,11 +21,12 @@ use towpath_java_time::moment::Moment;
 use towpath_sql_client::connection::Connection;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::postgres::PostgresClient;
+use towpath_sql_client::silence::SOURCE_LIMIT;
 use towpath_sql_client::table::TableId;
 
 use crate::source::fence::{Ahead, Upcoming, UpcomingTimes};
 use crate::source::rows::{Purpose, RowSink};
-use crate::source::session::{ColumnFacts, FoundTable, IdStorage, Session};
+use crate::source::session::{ColumnFacts, FoundTable, IdStorage, ReaderId, Session};
 use crate::source::settings::Selection;
 use crate::source::statement::Statement;
 use crate::source::temporal::Temporal;
@@ -123,7 +124,8 @@ impl PostgresSession {
     /// Prepares the query to learn its columns. That takes several round trips, so it runs in a transaction to keep a
     /// pooler from switching connections.
     async fn shape_of_query(&self, sql: &str) -> Result<Shape, DbError> {
-        self.db.run("BEGIN").await?;
+        let limit = self.db.silence_timeouts().limit_idle(SOURCE_LIMIT);
+        self.db.run(&format!("BEGIN; {limit}")).await?;
         let shape = self.shape_of_prepared(sql).await;
         let end = if shape.is_ok() { "COMMIT" } else { "ROLLBACK" };
         let ended = self.db.run(end).await;
@@ -172,6 +174,19 @@ impl Session for PostgresSession {
         result
             .map(drop)
             .map_err(|error| DbError::lost(&self.db.display_url, error))
+    }
+
+    async fn register(&mut self, reader: ReaderId) -> Result<(), DbError> {
+        self.guard.set_reader(reader);
+        Ok(())
+    }
+
+    async fn end_earlier_reads(&mut self, reader: ReaderId) -> Result<bool, DbError> {
+        let is_reading = format!(
+            "state <> 'idle' AND pg_catalog.strpos(query, '{}') > 0",
+            guard::tag_start(reader)
+        );
+        Ok(self.db.terminate_sessions(&is_reading).await? > 0)
     }
 
     async fn tables(&mut self, selection: &Selection) -> Result<Vec<FoundTable>, DbError> {

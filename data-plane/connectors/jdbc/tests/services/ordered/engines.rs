@@ -112,6 +112,35 @@ pub(super) async fn copied(config: &ConfigMap, table: &Table) -> Vec<String> {
     rows.0
 }
 
+/// Blocks the reader's runtime at the first row, until the table has been altered.
+struct Freeze<'d>(Option<&'d Postgres>);
+
+impl RowConsumer for Freeze<'_> {
+    fn take(&mut self, _: &[Option<&[u8]>]) {
+        if let Some(db) = self.0.take() {
+            db.run_while_frozen("SET lock_timeout = '2min'; ALTER TABLE t ADD added int");
+        }
+    }
+}
+
+#[tokio::test]
+async fn postgres_ends_a_verification_that_froze_among_its_rows() {
+    let db = Postgres::create().await;
+    let config = config(&db, "sink");
+    let table = keyed(1, "t", &["id int4!", "body text"]);
+    Stream::start(&config, &[&table]).await.load(&table, &[]).await;
+    db.run("INSERT INTO t SELECT id, repeat('x', 100000) FROM generate_series(1, 1000) id")
+        .await;
+
+    let reader = Reader::open(connector(CONFLUENT).copy(), &config).await.unwrap();
+    let mut reader = reader.and_then(Reader::into_target).unwrap();
+    reader.begin().await.unwrap();
+    reader.open(&table).await.unwrap();
+
+    assert!(reader.read(1000, &mut Freeze(Some(&db))).await.is_err());
+    assert_eq!(query(&db, "SELECT count(added) FROM t").await, "(0)");
+}
+
 async fn both_targets() -> [ConfigMap; 2] {
     [Postgres::create().await.url(), MariaDb::create().await.url()].map(|url| sink(&url))
 }

@@ -11,6 +11,7 @@ use mysql_async::prelude::Queryable;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::mysql::{errors, watched};
+use towpath_sql_client::silence::TARGET_LIMIT;
 
 use super::MySqlStore;
 use crate::sink::cell::Kind;
@@ -44,6 +45,11 @@ impl TargetSession for MySqlTarget {
         let row = store.read(SESSION).await?.concat();
         let [version, mode, zone] = <[String; 3]>::try_from(row).unwrap_or_default();
         store.use_neutral_session().await?;
+        let limit = store.silence.limit_sends(TARGET_LIMIT);
+        if !limit.is_empty() {
+            store.run(&limit).await?;
+        }
+
         let rounds = mode.contains("TIME_ROUND_FRACTIONAL")
             || !(version.contains("MariaDB") || mode.contains("TIME_TRUNCATE_FRACTIONAL"));
         Ok(Self {

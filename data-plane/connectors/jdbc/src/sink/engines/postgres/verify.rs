@@ -14,6 +14,7 @@ use towpath_java_time::zone::Zone;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::{DbError, RowError};
 use towpath_sql_client::postgres::PostgresClient;
+use towpath_sql_client::silence::TARGET_LIMIT;
 
 use super::arrays::{Column, Wire};
 use super::{column, refused, relation};
@@ -115,7 +116,9 @@ impl PostgresTarget {
     /// Begins a transaction in the zone that the sink writes in.
     async fn begin(&mut self) -> Result<(), DbError> {
         writer::begin(&mut self.session, Database::Postgres, self.zone, Pass::Optimistic).await?;
-        self.session.run(PREPARE).await
+        let timeouts = self.session.silence_timeouts();
+        let limits = timeouts.limit_idle(TARGET_LIMIT) + &timeouts.limit_sends(TARGET_LIMIT);
+        self.session.run(&format!("{limits}{PREPARE}")).await
     }
 
     async fn cast_rows(

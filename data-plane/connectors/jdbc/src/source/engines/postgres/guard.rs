@@ -17,13 +17,14 @@ use towpath_sql_client::connection::Connection;
 use towpath_sql_client::error::DbError;
 
 use super::PostgresClient;
+use crate::source::session::ReaderId;
 
 /// The delay before the guard starts, so that shorter reads do not pay for a connection.
 const START_DELAY: Duration = Duration::from_millis(500);
 const MAX_DDL_WAIT: Duration = Duration::from_millis(500);
 const CANCEL_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The tag's maximum offset in a query, which leaves room for it within the default `track_activity_query_size`.
-const MAX_TAG_OFFSET: usize = 980;
+const MAX_TAG_OFFSET: usize = 970;
 
 pub(super) struct Guard {
     connection: Connection,
@@ -39,6 +40,11 @@ impl Guard {
             tag: format!("/* towpath {:x} */", RandomState::new().hash_one(0)),
             has_warned: AtomicBool::new(false),
         }
+    }
+
+    /// Adds the task's ID to the tag.
+    pub(super) fn set_reader(&mut self, reader: ReaderId) {
+        self.tag = format!("{}{:x} */", tag_start(reader), RandomState::new().hash_one(0));
     }
 
     pub(super) fn tagged(&self, sql: &str) -> String {
@@ -92,6 +98,11 @@ impl Guard {
         session.close().await;
         outcome
     }
+}
+
+/// The start of the tag in all of a task's sessions.
+pub(super) fn tag_start(reader: ReaderId) -> String {
+    format!("/* towpath {reader} ")
 }
 
 /// Returns the end of the query's first comment if the tag has to follow it. The tag belongs near the start, because
