@@ -4,16 +4,20 @@ from tests.harness.checks import eventually, expect
 
 from ..cluster import faults
 from ..cluster.pods import Pod
-from ..release import NAME, Release
+from ..release import NAME
 from ..scenario import Scenario
 from .installing import other_image
 
 # A node that exited at SIGTERM would have been replaced several times over.
 HOLD_SECONDS = 25
+# Several leases, so that the sources would stop if a worker had not found the new leader.
+TAKEOVER_SECONDS = 8
 
 
-def await_other_leader(release: Release, old: Pod) -> None:
-    eventually("another leader", lambda: release.leader().uid != old.uid)
+def await_takeover(scenario: Scenario, old_leader: Pod) -> None:
+    release = scenario.release
+    eventually("another leader", lambda: release.leader().uid != old_leader.uid)
+    scenario.hold(TAKEOVER_SECONDS, release.leader)
 
 
 def delete_leader(scenario: Scenario) -> None:
@@ -25,12 +29,9 @@ def delete_leader(scenario: Scenario) -> None:
 
 def cut_off_leader(scenario: Scenario) -> None:
     """cuts the leader off the network"""
-    release = scenario.release
-    leader = release.leader()
+    leader = scenario.release.leader()
     with faults.cut_off(leader):
-        scenario.streams.await_progress("while the leader is cut off")
-        await_other_leader(release, leader)
-        scenario.streams.await_progress("under the new leader")
+        await_takeover(scenario, leader)
     scenario.check_planned("cut the leader off the network")
 
 

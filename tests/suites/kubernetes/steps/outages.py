@@ -8,7 +8,7 @@ from ..cluster import faults
 from ..cluster.pods import Pod
 from ..release import Release
 from ..scenario import Scenario
-from .nodes import await_other_leader
+from .nodes import await_takeover
 
 # With the search domains, a lookup takes longer than an election's requests may.
 DNS_DELAY_SECONDS = 0.5
@@ -25,8 +25,7 @@ def replace_leader(scenario: Scenario) -> None:
     release = scenario.release
     leader = release.leader()
     release.kubectl("delete", "pod", leader.name)
-    await_other_leader(release, leader)
-    scenario.streams.await_progress("under the new leader")
+    await_takeover(scenario, leader)
 
 
 def slow_dns(scenario: Scenario) -> None:
