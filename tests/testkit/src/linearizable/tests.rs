@@ -25,8 +25,15 @@ fn read(invoked: u64, returned: u64, found: Option<u32>) -> Operation<u32> {
     operation(invoked, returned, Action::Read, Answer::Found(found))
 }
 
+fn verdict(operations: &[Operation<u32>]) -> Option<Verdict> {
+    let history = History::from([("key".to_owned(), operations.to_vec())]);
+    check(&history).err().map(|error| error.verdict)
+}
+
 fn is_linearizable(operations: &[Operation<u32>]) -> bool {
-    check(&History::from([("key".to_owned(), operations.to_vec())])).is_ok()
+    let verdict = verdict(operations);
+    assert_ne!(verdict, Some(Verdict::Undecided));
+    verdict.is_none()
 }
 
 #[test]
@@ -167,7 +174,7 @@ fn keys_are_checked_independently_and_the_error_names_the_key() {
         ("stale".to_owned(), vec![put(0, 1, 1), read(2, 3, None)]),
     ]);
     let error = check(&history).unwrap_err();
-    assert_eq!((error.key.as_str(), error.explained), ("stale", 1));
+    assert_eq!(error.key, "stale");
     assert_eq!(
         error.to_string(),
         "the history of \"stale\" is not linearizable: no order explains more than 1 of these operations\n  \
@@ -189,6 +196,34 @@ fn checker_handles_long_histories_with_many_unacknowledged_writes() {
     operations.push(read(30_000, 30_001, Some(1_999)));
     operations.extend((0..20).map(|number| lost_put(number, 5_000)));
     assert!(is_linearizable(&operations));
+}
+
+/// A deposed leader leaves many writes unanswered, while it still answers reads.
+#[test]
+fn many_unacknowledged_writes_between_reads_are_decided() {
+    let mut operations = vec![put(0, 1, 0)];
+    for number in 1..=60 {
+        let at = u64::from(number) * 10;
+        let action = match number % 3 {
+            0 => Action::Delete,
+            1 => Action::Put(number),
+            _ => Action::Create(number),
+        };
+        operations.push(operation(at, 0, action, Answer::Unknown));
+        operations.push(read(at + 1, at + 2, Some(0)));
+    }
+    operations.push(read(1_000, 1_001, Some(2)));
+    assert!(is_linearizable(&operations));
+
+    operations.push(read(1_002, 1_003, Some(0)));
+    assert!(!is_linearizable(&operations));
+}
+
+#[test]
+fn history_with_too_many_orders_fails_instead_of_running_forever() {
+    let mut operations: Vec<_> = (0..40).map(|value| put(0, 1, value)).collect();
+    operations.push(read(2, 3, None));
+    assert_eq!(verdict(&operations), Some(Verdict::Undecided));
 }
 
 /// An operation as it really happened, with the client's latency before and after it took effect.
@@ -258,6 +293,56 @@ fn history_of(events: &[Event]) -> Vec<Operation<u32>> {
         ));
     }
     operations
+}
+
+/// Short histories with arbitrary answers and few values, many of which are not linearizable.
+fn arbitrary_history() -> impl Strategy<Value = Vec<Operation<u32>>> {
+    let write = prop_oneof![
+        (0..3u32).prop_map(Action::Create),
+        (0..3u32).prop_map(Action::Put),
+        (0..3u32).prop_map(Action::Update),
+        Just(Action::Delete),
+    ];
+    let answer = prop_oneof![2 => Just(Answer::Done), 1 => Just(Answer::Refused), 4 => Just(Answer::Unknown)];
+    let found = prop::option::weighted(0.8, 0..3u32).prop_map(Answer::Found);
+    let exchange = prop_oneof![3 => (write, answer), 1 => (Just(Action::Read), found)];
+
+    let timed = (0..12u64, 0..6u64, exchange)
+        .prop_map(|(invoked, took, (action, answer))| operation(invoked, invoked + took, action, answer));
+    prop::collection::vec(timed, 1..9)
+}
+
+/// Tries every order, without the checker's pruning.
+fn has_valid_order(operations: &[Operation<u32>], value: Option<u32>) -> bool {
+    let known = operations.iter().filter(|other| other.answer != Answer::Unknown);
+    let Some(deadline) = known.map(|other| other.returned).min() else {
+        return true;
+    };
+
+    (0..operations.len()).any(|index| {
+        let mut rest = operations.to_vec();
+        let next = rest.remove(index);
+        let (answer, after) = match (next.action, value) {
+            (Action::Read, _) => (Answer::Found(value), value),
+            (Action::Create(_), Some(_)) | (Action::Update(_) | Action::Delete, None) => {
+                (Answer::Refused, value)
+            }
+            (Action::Create(new) | Action::Put(new) | Action::Update(new), _) => (Answer::Done, Some(new)),
+            (Action::Delete, _) => (Answer::Done, None),
+        };
+        let is_explained =
+            next.answer == answer || (next.answer == Answer::Unknown && answer == Answer::Done);
+        next.invoked <= deadline && is_explained && has_valid_order(&rest, after)
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(5_000))]
+
+    #[test]
+    fn pruned_search_agrees_with_trying_every_order(operations in arbitrary_history()) {
+        prop_assert_eq!(is_linearizable(&operations), has_valid_order(&operations, None));
+    }
 }
 
 proptest! {
