@@ -17,7 +17,7 @@ use towpath_testkit::linearizable::{Action, Answer, History, Operation};
 use crate::journal::Journal;
 use crate::plan::NODES;
 pub use grpc::Grpc;
-pub use rest::Rest;
+pub use rest::{NodeStatus, Rest};
 
 /// The number of REST clients, and also of gRPC clients.
 const USERS: u64 = 2;
@@ -61,6 +61,21 @@ pub struct Api {
     pub grpc: Vec<Grpc>,
     /// The configuration of the contested connectors, apart from [`VALUE`].
     pub template: Vec<(String, String)>,
+}
+
+impl Api {
+    /// Adds an entry to the log through this node, by changing a connector that is not part of the history.
+    pub(crate) async fn write_probe(&self, node: usize) -> Result<(), String> {
+        let request = Request {
+            connector: "probe".to_owned(),
+            change: Change::Put(rand::random::<u64>().to_string()),
+        };
+        let asked = self.rest[node].ask(&request, &self.template);
+        match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
+            Ok(Ok(Answer::Done)) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -12,6 +12,7 @@ use crate::broker::Broker;
 use crate::clients::{Api, Grpc, Rest};
 use crate::clock::{self, ClockError};
 use crate::disk::{Disk, DiskError};
+use crate::names::{NameServer, host_name};
 use crate::network::Network;
 use crate::plan::{Delivery, Machine, NODES, Plan, WORKERS};
 use crate::program::{Program, ProgramError, Spec};
@@ -45,6 +46,8 @@ pub enum ClusterError {
         #[source]
         source: std::io::Error,
     },
+    #[error("could not start the name server")]
+    NameServer(#[source] std::io::Error),
     #[error(transparent)]
     Clock(#[from] ClockError),
 }
@@ -57,13 +60,16 @@ pub struct Cluster {
     pub broker: Mutex<Broker>,
     /// The disks of the nodes that get a full-disk fault.
     pub disks: BTreeMap<usize, Disk>,
+    pub names: NameServer,
     pub network: Network,
+    folder: PathBuf,
 }
 
 struct Setting<'a> {
     plan: &'a Plan,
     folder: &'a Path,
     network: &'a Network,
+    names: &'a NameServer,
     watch: &'a Arc<Watch>,
 }
 
@@ -74,16 +80,23 @@ impl Cluster {
     /// If something cannot be created or started.
     pub async fn start(plan: &Plan, folder: &Path, watch: &Arc<Watch>) -> Result<Self, ClusterError> {
         let network = Network::create().await?;
+        let names = NameServer::start(network.own_address(), folder).await;
+        let names = names.map_err(ClusterError::NameServer)?;
+        for node in 0..NODES {
+            names.set_address(node, network.address(Machine::Node(node)));
+        }
+
         let setting = Setting {
             plan,
             folder,
             network: &network,
+            names: &names,
             watch,
         };
 
         let mut disks = BTreeMap::new();
         for node in (0..NODES).filter(|node| plan.fills_disk_of(*node)) {
-            disks.insert(node, Disk::mount(setting.data_of(node)).await?);
+            disks.insert(node, Disk::mount(data_of(folder, node)).await?);
         }
 
         let mut programs = BTreeMap::new();
@@ -93,7 +106,7 @@ impl Cluster {
 
         let broker = Broker::start(
             network.enter(Machine::Broker),
-            network.address(Machine::Broker),
+            network.address(Machine::Broker).to_string(),
             folder.join("services"),
             plan,
         );
@@ -107,14 +120,20 @@ impl Cluster {
             programs,
             broker: Mutex::new(broker),
             disks,
+            names,
             network,
+            folder: folder.to_owned(),
         })
+    }
+
+    pub(crate) fn data_of(&self, node: usize) -> PathBuf {
+        data_of(&self.folder, node)
     }
 
     /// # Errors
     /// When an address cannot be used.
     pub fn api(&self, folder: &Path) -> Result<Api, ClusterError> {
-        let address = |node, port| format!("{}:{port}", self.network.address(Machine::Node(node)));
+        let address = |node, port| format!("{}:{port}", self.network.api_address(node));
         let grpc = (0..NODES).map(|node| Grpc::new(&address(node, GRPC_PORT)));
         Ok(Api {
             rest: (0..NODES)
@@ -141,24 +160,23 @@ pub fn source(file: &Path, topic: &str) -> Vec<(String, String)> {
         .to_vec()
 }
 
-impl Setting<'_> {
-    fn data_of(&self, node: usize) -> PathBuf {
-        self.folder.join(format!("{}-data", Machine::Node(node)))
-    }
+fn data_of(folder: &Path, node: usize) -> PathBuf {
+    folder.join(format!("{}-data", Machine::Node(node)))
+}
 
+impl Setting<'_> {
     fn node(&self, node: usize) -> Result<Program, ClusterError> {
-        let address = |node| self.network.address(Machine::Node(node));
         let members: Vec<String> = (0..NODES)
-            .map(|node| format!("{}={}:{PEER_PORT}/{GRPC_PORT}", node + 1, address(node)))
+            .map(|node| format!("{}={}:{PEER_PORT}/{GRPC_PORT}", node + 1, host_name(node)))
             .collect();
-        let own = address(node);
         let arguments = vec![
             format!("--node-id={}", node + 1),
             format!("--initial-members={}", members.join(",")),
-            format!("--rest-address={own}:{REST_PORT}"),
-            format!("--grpc-address={own}:{GRPC_PORT}"),
-            format!("--peer-address={own}:{PEER_PORT}"),
-            format!("--data-dir={}", self.data_of(node).display()),
+            format!("--advertised-host={}", host_name(node)),
+            format!("--rest-address=:{REST_PORT}"),
+            format!("--grpc-address=:{GRPC_PORT}"),
+            format!("--peer-address=:{PEER_PORT}"),
+            format!("--data-dir={}", data_of(self.folder, node).display()),
         ];
         self.program(Machine::Node(node), "towpath-control-plane", arguments)
     }
@@ -175,7 +193,7 @@ impl Setting<'_> {
 
     fn properties(&self, machine: Machine, bootstrap: &str) -> String {
         let endpoints: Vec<String> = (0..NODES)
-            .map(|node| format!("{}:{GRPC_PORT}", self.network.address(Machine::Node(node))))
+            .map(|node| format!("{}:{GRPC_PORT}", host_name(node)))
             .collect();
         let replicas = if self.plan.is_replicated { 3 } else { 1 };
         let exactly_once = match self.plan.delivery {
@@ -214,7 +232,7 @@ impl Setting<'_> {
         };
         let spec = Spec {
             machine,
-            enter: self.network.enter(machine),
+            enter: [self.network.enter(machine), self.names.enter()].concat(),
             binary: binary(name)?,
             arguments,
             log,

@@ -1,8 +1,8 @@
-//! A small in-memory disk that can be filled up.
+//! The nodes' disks: a small in-memory disk that can be filled up, and the loss of a disk's contents.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::shell::{self, ShellError};
 
@@ -15,12 +15,32 @@ static BLOCK: [u8; 64 * 1024] = [0; 64 * 1024];
 pub enum DiskError {
     #[error(transparent)]
     Mount(#[from] ShellError),
-    #[error("could not make, fill or free `{file}`")]
+    #[error("could not make, fill, free or erase `{file}`")]
     File {
         file: PathBuf,
         #[source]
         source: std::io::Error,
     },
+}
+
+/// Deletes everything in a folder, which may be a mount point.
+///
+/// # Errors
+/// If something cannot be deleted.
+pub fn erase(folder: &Path) -> Result<(), DiskError> {
+    let failed = |source| DiskError::File {
+        file: folder.to_owned(),
+        source,
+    };
+    for entry in std::fs::read_dir(folder).map_err(failed)? {
+        let path = entry.map_err(failed)?.path();
+        if path.is_dir() {
+            std::fs::remove_dir_all(path).map_err(failed)?;
+        } else {
+            std::fs::remove_file(path).map_err(failed)?;
+        }
+    }
+    Ok(())
 }
 
 /// A mounted in-memory disk, which is unmounted when dropped.

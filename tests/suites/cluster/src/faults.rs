@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Cluster;
-use crate::disk::DiskError;
+use crate::disk::{self, DiskError};
 use crate::journal::Journal;
 use crate::plan::{Fault, Machine, Plan, Timed};
 use crate::program::ProgramError;
@@ -103,6 +103,41 @@ impl Cluster {
             Fault::Jump { machine, seconds } => {
                 begins();
                 self.programs[&machine].lock().await.jump(seconds)?;
+            }
+            Fault::Move(node) => {
+                let mut program = self.programs[&Machine::Node(node)].lock().await;
+                begins();
+                // Remove the address first, so that the kernel cannot close the process's connections.
+                self.network.remove_address(node).await?;
+                program.kill()?;
+                sleep(lasts).await;
+                let address = self.network.add_next_address(node).await?;
+                self.names.set_address(node, address);
+                program.start_again()?;
+            }
+            Fault::LoseDisk(node) => {
+                let mut program = self.programs[&Machine::Node(node)].lock().await;
+                begins();
+                program.kill()?;
+                disk::erase(&self.data_of(node))?;
+                sleep(lasts).await;
+                program.start_again()?;
+            }
+            Fault::Starve { node, percent } => {
+                let program = self.programs[&Machine::Node(node)].lock().await;
+                begins();
+                program.starve(percent, lasts).await?;
+            }
+            Fault::SlowLookups { delay_ms } => {
+                begins();
+                self.names.set_delay(Duration::from_millis(delay_ms));
+                sleep(lasts).await;
+                self.names.set_delay(Duration::ZERO);
+            }
+            Fault::Silence(machine) => {
+                begins();
+                let count = self.network.silence(machine).await?;
+                journal.note(&format!("{count} connections of {machine} are silent"));
             }
             Fault::CutOneWay { .. }
             | Fault::Cut(..)

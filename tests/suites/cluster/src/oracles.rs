@@ -3,4 +3,5 @@
 
 pub mod delivered;
 pub mod overlaps;
+pub mod stale_nodes;
 pub mod stayed;

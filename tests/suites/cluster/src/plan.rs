@@ -22,6 +22,10 @@ const SHORTEST_MS: u64 = 200;
 const DRAWS: usize = 8;
 const KBITS: [u32; 3] = [128, 512, 2_000];
 const PERCENTS: [u32; 3] = [5, 20, 50];
+/// The shares of the time in which a starved node runs.
+const CPU_PERCENTS: [u32; 3] = [1, 3, 10];
+/// The longest delay exceeds the resolver's timeout of five seconds, so lookups fail.
+const LOOKUP_DELAYS_MS: [u64; 3] = [200, 1_500, 12_000];
 /// Clock jumps in both directions, ranging from an NTP correction to a dead clock battery.
 const JUMPS_S: [i64; 6] = [-7_200, -30, -2, 2, 30, 864_000];
 
@@ -79,6 +83,23 @@ pub enum Fault {
         machine: Machine,
         seconds: i64,
     },
+    /// Drops all further packets of the open connections between this process and the nodes and workers, without a
+    /// reset, as a firewall that has lost its state does. New connections work. The old ones are never repaired.
+    Silence(Machine),
+    /// This node's machine vanishes without closing its connections. The node returns with its name and its disk, at
+    /// another address.
+    Move(usize),
+    /// The name server delays every response.
+    SlowLookups {
+        delay_ms: u64,
+    },
+    /// This node runs for only a percentage of the time.
+    Starve {
+        node: usize,
+        percent: u32,
+    },
+    /// SIGKILL of this node, which is started again with an empty data directory.
+    LoseDisk(usize),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,6 +131,7 @@ enum Resource {
     Incoming(Machine),
     Link(Machine, Machine),
     Clock(Machine),
+    NameServer,
 }
 
 impl Plan {
@@ -167,7 +189,7 @@ fn faults(rng: &mut StdRng, end: u64) -> Vec<Timed> {
 }
 
 fn draw(rng: &mut StdRng) -> Fault {
-    match rng.random_range(0..100) {
+    match rng.random_range(0..130) {
         0..25 => Fault::Kill(anybody(rng)),
         25..30 => Fault::Stop(anybody(rng)),
         30..45 => Fault::Freeze(anybody(rng)),
@@ -193,10 +215,20 @@ fn draw(rng: &mut StdRng) -> Fault {
             percent: *PERCENTS.choose(rng).expect("there are some"),
         },
         86..92 => Fault::FullDisk(rng.random_range(0..NODES)),
-        _ => Fault::Jump {
+        92..100 => Fault::Jump {
             machine: one_of_ours(rng),
             seconds: *JUMPS_S.choose(rng).expect("there are some"),
         },
+        100..106 => Fault::Silence(one_of_ours(rng)),
+        106..112 => Fault::Move(rng.random_range(0..NODES)),
+        112..119 => Fault::SlowLookups {
+            delay_ms: *LOOKUP_DELAYS_MS.choose(rng).expect("there are some"),
+        },
+        119..125 => Fault::Starve {
+            node: rng.random_range(0..NODES),
+            percent: *CPU_PERCENTS.choose(rng).expect("there are some"),
+        },
+        _ => Fault::LoseDisk(rng.random_range(0..NODES)),
     }
 }
 
@@ -235,6 +267,11 @@ pub fn machines() -> impl Iterator<Item = Machine> {
 }
 
 fn collide(one: &Timed, other: &Timed) -> bool {
+    // Other faults can delay the replacement until they are all over, and a second loss would then cost the majority.
+    if matches!((one.fault, other.fault), (Fault::LoseDisk(_), Fault::LoseDisk(_))) {
+        return true;
+    }
+
     let overlap = one.at <= other.at + other.lasts && other.at <= one.at + one.lasts;
     let others = other.fault.resources();
     overlap
@@ -251,7 +288,11 @@ impl Fault {
             Self::Kill(machine) | Self::Stop(machine) | Self::Freeze(machine) => {
                 vec![Resource::Process(machine)]
             }
-            Self::FullDisk(node) => vec![Resource::Process(Machine::Node(node))],
+            Self::FullDisk(node) | Self::Move(node) | Self::Starve { node, .. } | Self::LoseDisk(node) => {
+                vec![Resource::Process(Machine::Node(node))]
+            }
+            Self::Silence(_) => Vec::new(),
+            Self::SlowLookups { .. } => vec![Resource::NameServer],
             Self::Slow { machine, .. } => vec![Resource::Outgoing(machine)],
             Self::Lossy { machine, .. } => vec![Resource::Incoming(machine)],
             Self::Jump { machine, .. } => vec![Resource::Clock(machine)],
@@ -285,7 +326,12 @@ impl Fault {
             | Self::Slow { .. }
             | Self::Lossy { .. }
             | Self::FullDisk(_)
-            | Self::Jump { .. } => Vec::new(),
+            | Self::Jump { .. }
+            | Self::Silence(_)
+            | Self::Move(_)
+            | Self::SlowLookups { .. }
+            | Self::Starve { .. }
+            | Self::LoseDisk(_) => Vec::new(),
         }
     }
 }
@@ -320,6 +366,13 @@ impl fmt::Display for Fault {
             }
             Self::FullDisk(node) => write!(f, "full disk of {}", Machine::Node(*node)),
             Self::Jump { machine, seconds } => write!(f, "the clock of {machine} jumps by {seconds} s"),
+            Self::Silence(machine) => write!(f, "the connections of {machine} go silent"),
+            Self::Move(node) => write!(f, "{} moves to another address", Machine::Node(*node)),
+            Self::SlowLookups { delay_ms } => write!(f, "lookups take {delay_ms} ms"),
+            Self::Starve { node, percent } => {
+                write!(f, "{} runs {percent} % of the time", Machine::Node(*node))
+            }
+            Self::LoseDisk(node) => write!(f, "lost disk of {}", Machine::Node(*node)),
         }
     }
 }
@@ -350,7 +403,7 @@ mod tests {
             .map(|timed| timed.fault)
             .collect();
         let kinds: std::collections::HashSet<_> = faults.iter().map(discriminant).collect();
-        assert_eq!(kinds.len(), 11);
+        assert_eq!(kinds.len(), 16);
         let killed = |fault: &Fault| match fault {
             Fault::Kill(machine) => Some(*machine),
             _ => None,
@@ -366,6 +419,17 @@ mod tests {
             let ends = plan.faults.iter().map(|timed| timed.at + timed.lasts);
             assert!(ends.max().unwrap() <= FAULTY);
             assert!(plan.faults.last().unwrap().at > FAULTY / 2);
+        }
+    }
+
+    #[test]
+    fn no_plan_loses_a_majority_of_the_disks() {
+        for plan in plans() {
+            let is_loss = |timed: &&Timed| matches!(timed.fault, Fault::LoseDisk(_));
+            assert!(
+                plan.faults.iter().filter(is_loss).count() <= NODES / 2,
+                "{plan:?}"
+            );
         }
     }
 

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
 use towpath_testkit::Process;
 use towpath_testkit::process::ProcessError;
 
@@ -15,6 +16,9 @@ use crate::watch::Watch;
 const STOP_DEADLINE: Duration = Duration::from_secs(40);
 /// How long libfaketime caches the clock offset, in seconds. Reading the file on every call would be slow.
 const CLOCK_CACHE_S: &str = "1";
+
+/// How long a starved process runs at a time.
+const TIME_SLICE: Duration = Duration::from_millis(10);
 
 /// The error that a node logs when it exits because its store has stopped.
 const STORE_STOPPED: &str = "the store of the cluster state has stopped";
@@ -36,7 +40,7 @@ pub enum ProgramError {
 #[derive(Debug)]
 pub struct Spec {
     pub machine: Machine,
-    /// The command prefix that enters the program's namespace.
+    /// The command prefix that enters the program's namespaces.
     pub enter: Vec<String>,
     pub binary: PathBuf,
     pub arguments: Vec<String>,
@@ -140,6 +144,23 @@ impl Program {
         self.watch.thawed(self.spec.machine);
         if let Some(process) = &self.process {
             process.resume()?;
+        }
+        Ok(())
+    }
+
+    /// Lets the process run for only `percent` of the time, as a CPU limit does. Unlike busy loops, this starves
+    /// nothing else, and does not depend on the number of cores.
+    pub async fn starve(&self, percent: u32, lasts: Duration) -> Result<(), ProgramError> {
+        let Some(process) = &self.process else {
+            return Ok(());
+        };
+
+        let end = Instant::now() + lasts;
+        while Instant::now() < end {
+            process.pause()?;
+            sleep(TIME_SLICE * (100 - percent) / percent).await;
+            process.resume()?;
+            sleep(TIME_SLICE).await;
         }
         Ok(())
     }

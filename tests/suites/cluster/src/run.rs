@@ -18,6 +18,8 @@ use crate::oracles::delivered::{self, Written};
 use crate::oracles::overlaps;
 use crate::outage::Outage;
 use crate::plan::{Delivery, Plan};
+use crate::recovery::Recovery;
+use crate::replication::{self, Monitor};
 use crate::settled;
 use crate::shell::ShellError;
 use crate::silent_leader::SilentLeader;
@@ -68,6 +70,7 @@ struct Run<'a> {
     users: Arc<Users>,
     work: Work,
     ended: Ended,
+    monitor: Monitor,
     report: Report,
 }
 
@@ -92,6 +95,7 @@ pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, RunError> {
 
     let work = Work::create(plan, &api.rest[0], folder).await?;
     settled::wait(&api, &watch).await?;
+    let monitor = Monitor::start(&api, &journal);
     let users = Arc::new(Users::new(api, Arc::clone(&journal)));
     users.steady_were_created();
 
@@ -104,6 +108,7 @@ pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, RunError> {
         users,
         work,
         ended,
+        monitor,
         report: Report::default(),
     };
 
@@ -155,9 +160,22 @@ impl Run<'_> {
         }
 
         let mut users = self.users.begin(self.plan.seed, &stop);
-        faults::carry_out(self.plan, &self.cluster, &self.journal).await?;
+        let recovery = Recovery {
+            cluster: &self.cluster,
+            api: self.users.api(),
+            journal: &self.journal,
+            seed: self.plan.seed,
+        };
+        match recovery.run().await? {
+            // With a node missing, further faults could lose a second disk.
+            Some(violation) => self.report.violations.push(violation),
+            None => {
+                faults::carry_out(self.plan, &self.cluster, &self.journal).await?;
+                self.report.faults = self.plan.faults.len();
+            }
+        }
         self.journal.note("all faults are repaired");
-        self.report.faults = self.plan.faults.len();
+
         stop.cancel();
         while users.join_next().await.is_some() {}
         let mut written = Written::new();
@@ -171,6 +189,9 @@ impl Run<'_> {
 
     async fn heal(&mut self, written: &Written) {
         let from = self.journal.now();
+        if let Err(error) = replication::wait(self.users.api()).await {
+            self.report.violations.push(error.to_string());
+        }
         if let Err(error) = settled::wait(self.users.api(), &self.watch).await {
             let again = async |run: &Self| settled::wait(run.users.api(), &run.watch).await;
             self.unless_hanging(error, again).await;
@@ -274,6 +295,7 @@ impl Run<'_> {
         let twice = overlaps::check(&runs, &frozen, is_unfenced, self.journal.now());
         self.report.violations.extend(twice);
 
+        self.report.violations.extend(self.monitor.violations());
         self.report.violations.extend(self.watch.panics());
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         self.report.violations.extend(ended.iter().cloned());

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use towpath_testkit::{TimedOut, wait_until};
 
 use crate::cluster::Cluster;
 use crate::journal::Journal;
@@ -15,14 +14,13 @@ use crate::plan::{Fault, Machine, Timed};
 use crate::run::RunError;
 use crate::watch::Watch;
 use crate::work::Work;
-use crate::{clients, settled};
+use crate::{clients, replication, settled};
 
 /// How long the leader is silent: longer than it takes for every lease that it granted to expire.
 const SILENCE: Duration = Duration::from_secs(6);
 /// The longest time in which a sink may receive nothing from a source. It is shorter than the default lease.
 const MAX_GAP: Duration = Duration::from_millis(2_500);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct SilentLeader<'a> {
@@ -52,26 +50,10 @@ impl SilentLeader<'_> {
         let mut report = SilenceReport::default();
         for fault in [Fault::Freeze, Fault::Isolate] {
             settled::wait(self.api, self.watch).await?;
-            let fault = fault(self.leader().await?);
+            let fault = fault(Machine::Node(replication::leader(self.api).await?));
             self.silence(fault, &mut report).await?;
         }
         Ok(report)
-    }
-
-    async fn leader(&self) -> Result<Machine, TimedOut> {
-        let find = || async {
-            let mut leaders = Vec::new();
-            for (node, rest) in self.api.rest.iter().enumerate() {
-                if rest.is_leader().await.map_err(|error| error.to_string())? {
-                    leaders.push(Machine::Node(node));
-                }
-            }
-            match leaders[..] {
-                [leader] => Ok(leader),
-                _ => Err(format!("the leaders are {leaders:?}")),
-            }
-        };
-        wait_until("one leader", LEADER_TIMEOUT, find).await
     }
 
     async fn silence(&self, fault: Fault, report: &mut SilenceReport) -> Result<(), RunError> {

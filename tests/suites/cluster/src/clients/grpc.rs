@@ -8,6 +8,7 @@ use tonic::{Code, Status};
 use towpath_testkit::linearizable::Answer;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
+use towpath_wire::v1::members_client::MembersClient;
 
 use super::{Change, Request, RequestResult, VALUE, configuration, had_no_effect};
 
@@ -19,6 +20,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone)]
 pub struct Grpc {
     client: ConnectorsClient<Channel>,
+    members: MembersClient<Channel>,
 }
 
 impl Grpc {
@@ -26,9 +28,21 @@ impl Grpc {
     /// If the address is invalid.
     pub fn new(address: &str) -> Result<Self, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(CONNECT_TIMEOUT);
+        let channel = endpoint.connect_lazy();
         Ok(Self {
-            client: ConnectorsClient::new(endpoint.connect_lazy()),
+            client: ConnectorsClient::new(channel.clone()),
+            members: MembersClient::new(channel),
         })
+    }
+
+    /// Lists the nodes of the control plane.
+    ///
+    /// # Errors
+    /// If the node returns an error.
+    pub async fn members(&self) -> Result<Vec<v1::Member>, Status> {
+        let request = limited(v1::ListMembersRequest {});
+        let answer = self.members.clone().list(request).await?;
+        Ok(answer.into_inner().members)
     }
 
     /// Lists all connectors with their states.

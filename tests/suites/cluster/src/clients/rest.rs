@@ -1,10 +1,23 @@
 //! A node's REST API.
 
+use std::time::Duration;
+
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use towpath_testkit::linearizable::Answer;
 
 use super::{Change, Request, RequestResult, VALUE, configuration, had_no_effect};
+
+/// The timeout for requests that a node answers from memory.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a node reports about its own replication.
+#[derive(Debug, Clone)]
+pub struct NodeStatus {
+    /// The error is the response of a node that is not ready.
+    pub readiness: Result<(), String>,
+    pub applied_index: u64,
+}
 
 #[derive(Debug, Clone)]
 pub struct Rest {
@@ -43,14 +56,30 @@ impl Rest {
     /// Whether the node's metrics say that it is the leader.
     ///
     /// # Errors
-    /// If there is no response.
-    pub async fn is_leader(&self) -> Result<bool, reqwest::Error> {
-        let response = self.client.get(format!("{}/metrics", self.base)).send().await?;
-        Ok(response
-            .text()
-            .await?
-            .lines()
-            .any(|line| line == "towpath_leads 1"))
+    /// If there is no response, or it lacks the metric. The same applies to the method below.
+    pub async fn is_leader(&self) -> Result<bool, String> {
+        Ok(self.metric("towpath_leads").await? == 1)
+    }
+
+    pub async fn status(&self) -> Result<NodeStatus, String> {
+        let (status, body) = self.get("/ready").await.map_err(|error| error.to_string())?;
+        Ok(NodeStatus {
+            readiness: if status.is_success() { Ok(()) } else { Err(body) },
+            applied_index: self.metric("towpath_log_applied_index").await?,
+        })
+    }
+
+    async fn metric(&self, name: &str) -> Result<u64, String> {
+        let (_, metrics) = self.get("/metrics").await.map_err(|error| error.to_string())?;
+        let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
+        let found = metrics.lines().find_map(value);
+        found.ok_or_else(|| format!("{} has no metric `{name}`", self.base))
+    }
+
+    async fn get(&self, path: &str) -> Result<(StatusCode, String), reqwest::Error> {
+        let request = self.client.get(format!("{}{path}", self.base));
+        let response = request.timeout(STATUS_TIMEOUT).send().await?;
+        Ok((response.status(), response.text().await?))
     }
 
     pub(super) async fn ask(&self, request: &Request, template: &[(String, String)]) -> RequestResult {
