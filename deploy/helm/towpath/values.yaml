@@ -140,10 +140,10 @@ security:
 certificates:
   # More names or addresses for the nodes' certificate, such as that of a load balancer.
   hosts: []
+  # Default: requests of 5m and 32Mi, and the nodes' limits.
+  resources: {}
   # These are as for nodes.
   env: []
-  resources:
-    requests: { cpu: 5m, memory: 32Mi }
   podLabels: {}
   podAnnotations: {}
 

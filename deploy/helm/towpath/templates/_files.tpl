@@ -17,11 +17,11 @@
 {{- define "towpath.nodeScript" -}}
 pod=$(uname -n)
 ordinal=${pod##*-}
-export TOWPATH_MEMBERS_FILE=/etc/towpath/members
 set -- "$@" --node-id $((ordinal + 1)) --initial-members "$(cat /etc/towpath/members)"
 {{- if (.Values.restore).file }}
 {{ include "towpath.restoreScript" .Values.restore }}
 {{- end }}
+export TOWPATH_MEMBERS_FILE=/etc/towpath/members
 # Listen for peers on the interfaces that the image chooses for gRPC.
 exec towpath-control-plane --peer-address "${TOWPATH_GRPC_ADDRESS%:*}:7084" --advertised-host "$pod.{{ include "towpath.domain" . }}" "$@"
 {{- end }}

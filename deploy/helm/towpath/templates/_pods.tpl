@@ -14,8 +14,11 @@ Any value may be missing, because `helm upgrade --reuse-values` does not add the
 {{- $values := (first .).Values }}
 {{- $own := get $values (print (last .) "s") | default dict }}
 {{- if eq (last .) "certificate" }}
-{{- $own = merge (dict "serviceAccount" (dict "name" (print (first .).Release.Name "-certificates") "mountToken" true))
-  $own (pick $values.nodes "nodeSelector" "tolerations") }}
+{{- $account := dict "name" (print (first .).Release.Name "-certificates") "mountToken" true }}
+{{- /* A ResourceQuota may require limits. */}}
+{{- $resources := merge (dict "requests" (dict "cpu" "5m" "memory" "32Mi")) (pick ($values.nodes.resources | default dict) "limits") }}
+{{- $own = merge (dict "serviceAccount" $account "resources" ($own.resources | default $resources))
+  (omit $own "resources") (pick $values.nodes "nodeSelector" "tolerations") }}
 {{- end }}
 {{- toJson $own }}
 {{- end }}
