@@ -283,8 +283,8 @@ groups:
         annotations:
           summary: 'Control plane node {{ $labels.instance }} is unreachable'
           description: >-
-            Check its log and restart it. If its data is lost, run `kcctl cluster remove`, then start a new node with
-            `--join`.
+            Check its log and restart it. If its data is lost, start it with an empty data directory, and the leader
+            replaces it.
 
       - alert: RunFailed
         expr: max by (cluster, connector) (towpath_run_last_failed) > 0

@@ -276,6 +276,7 @@ impl ProcessArgs {
                 peer_address: ANY_LOCAL_PORT.to_owned(),
                 advertised_host: None,
                 group: Group::Alone,
+                restore: None,
             },
             reports_start: false,
             owner_token: None,

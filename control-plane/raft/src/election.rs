@@ -28,6 +28,7 @@ use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
 use crate::previous_release::Capabilities;
 use crate::promise::Promise;
+use crate::standing::Report;
 use crate::types::{LogId, Member, Raft, Vote};
 
 /// How often a node checks whether there is a leader.
@@ -48,9 +49,12 @@ pub(crate) struct PreVote {
     /// If set, the message is a request to renew this leader's lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<Vote>,
+    /// If set, the leader admits the node, and this is its commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) joins_after: Option<LogId>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PreVoteAnswer {
     pub(crate) granted: bool,
     #[serde(flatten)]
@@ -63,6 +67,8 @@ pub(crate) struct PreVoteAnswer {
     pub(crate) promised_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Protocol::is_default")]
     pub(crate) protocol: Protocol,
+    #[serde(flatten)]
+    pub(crate) report: Report,
 }
 
 /// Tracks when this node last heard from a leader, and which candidate it granted a pre-vote.
@@ -163,11 +169,17 @@ impl ElectionTimer {
 }
 
 /// Decides this node's response to a pre-vote.
-pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> PreVoteAnswer {
+pub(crate) fn answer(
+    raft: &Raft,
+    timer: &ElectionTimer,
+    floor: Option<LogId>,
+    asked: &PreVote,
+) -> PreVoteAnswer {
     let leads = raft.metrics().borrow().state == ServerState::Leader;
     let granted = !leads
         && timer.has_run_out()
-        && last_log_id(raft) <= asked.last_log_id
+        && asked.last_log_id.is_some()
+        && last_log_id(raft).max(floor) <= asked.last_log_id
         && timer.promise(asked.candidate);
     PreVoteAnswer {
         granted,
@@ -175,6 +187,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
         requires_logins: false,
         promised_ms: None,
         protocol: Protocol::CURRENT,
+        report: Report::default(),
     }
 }
 
@@ -196,7 +209,7 @@ pub(crate) async fn run(
         if metrics.state == ServerState::Leader {
             // After losing leadership, this node waits a full election timeout like the others.
             timer.restart();
-        } else if is_due(&metrics, &timer) {
+        } else if is_due(&metrics, &timer) && last_log_id(&raft) >= peer_disks.vote_floor() {
             tokio::select! {
                 stood = try_start_election(&raft, &promise, &peer_disks, &metrics) => match stood {
                     Ok(true) => pause = timer.election_timeout / 2,
@@ -227,7 +240,7 @@ fn is_due(metrics: &Metrics, timer: &ElectionTimer) -> bool {
 }
 
 /// This node's 1-based position among the voters, ordered by ID.
-fn rank(metrics: &Metrics) -> u32 {
+pub(crate) fn rank(metrics: &Metrics) -> u32 {
     let before = voters(metrics).into_iter().filter(|other| *other <= metrics.id);
     u32::try_from(before.count()).unwrap_or(u32::MAX)
 }
@@ -243,6 +256,7 @@ async fn try_start_election(
         candidate: metrics.id,
         last_log_id: last_log_id(raft),
         leader: None,
+        joins_after: None,
     };
     if !wins_pre_vote(peer_disks, metrics, &question).await {
         return Ok(false);
@@ -288,7 +302,7 @@ async fn wins_pre_vote(peer_disks: &Arc<PeerDisks>, metrics: &Metrics, question:
     true
 }
 
-fn last_log_id(raft: &Raft) -> Option<LogId> {
+pub(crate) fn last_log_id(raft: &Raft) -> Option<LogId> {
     raft.data_metrics().borrow().last_log
 }
 

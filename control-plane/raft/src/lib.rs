@@ -17,12 +17,15 @@
 
 mod channels;
 mod config;
+mod departure;
 mod disk;
 mod election;
 mod error_mapper;
+mod forming;
 #[cfg(test)]
 mod golden;
 mod handover;
+mod joining;
 mod lead;
 mod log_store;
 mod logins;
@@ -38,11 +41,13 @@ mod polling;
 mod previous_release;
 mod promise;
 mod proposals;
+mod pruning;
 mod purging;
 mod reachability;
 mod recovery;
 mod replication;
 mod service;
+mod standing;
 mod store;
 #[cfg(test)]
 mod suite;
@@ -52,6 +57,7 @@ mod types;
 
 pub use config::{DEFAULT_ELECTION_TIMEOUT, LogLimits, RaftConfig, Timing};
 pub use disk::DiskError;
+pub use joining::{Contacts, JoinSupport};
 pub use logins::GroupLogins;
 pub use machine::LoadError;
 pub use memory::MemoryStore;

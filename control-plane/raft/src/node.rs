@@ -1,13 +1,13 @@
 //! A Raft node: implements [`ClusterStore`] with openraft, the local disk and the peer network.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use openraft::RaftMetrics;
-use openraft::error::{CheckIsLeaderError, InitializeError, RaftError};
+use openraft::error::{CheckIsLeaderError, RaftError};
 use openraft::storage::RaftLogStorage as _;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -20,24 +20,28 @@ use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
 use crate::election::{self, ElectionTimer};
 use crate::error_mapper::ErrorMapper;
+use crate::forming::Survey;
+use crate::joining::{Contacts, JoinSupport, Joining};
 use crate::lead::{LeaderLease, Renewal};
 use crate::log_store::LogStore;
 use crate::logins::GroupLogins;
 use crate::machine::{Applied, Machine};
+use crate::members::Members;
 use crate::network::Network;
-use crate::opening::{OpenError, open_disk};
+use crate::opening::{OpenError, check_backup, open_disk};
 use crate::peer_disks::PeerDisks;
-use crate::peers::Peer;
 use crate::promise::Promise;
 use crate::proposals::{self, MAX_PENDING, MAX_PENDING_KIB, Proposal, Reply, Work};
+use crate::pruning::Pruning;
 use crate::reachability::Reachability;
-use crate::replication::{LogProgress, NotReplicating};
+use crate::replication::NotReplicating;
 use crate::service::PeerService;
+use crate::standing::Standing;
 use crate::summary::{publish, summary};
 use crate::types::{Member, Raft};
 use crate::{
-    ClusterStore, GroupMember, RaftConfig, Reads as _, StoreError, StoreMetrics, Timing, handover, members,
-    polling, purging, trimming,
+    ClusterStore, GroupMember, RaftConfig, Reads as _, StoreError, StoreMetrics, Timing, departure, handover,
+    members, polling, purging, trimming,
 };
 
 /// How often a node that starts alone checks whether others have joined.
@@ -58,7 +62,8 @@ pub struct RaftStore {
     /// Tracks in-flight proposals. Closed when no more are accepted.
     proposing: TaskTracker,
     election_timer: Arc<ElectionTimer>,
-    progress: Arc<LogProgress>,
+    standing: Arc<Standing>,
+    members: Arc<Members>,
     peer_disks: Arc<PeerDisks>,
     timing: Timing,
     metrics: watch::Receiver<StoreMetrics>,
@@ -84,7 +89,7 @@ impl std::fmt::Debug for RaftStore {
 
 impl RaftStore {
     /// Opens the data directory and starts the node. A node that has never been in a group waits for
-    /// [`Self::form_group`], or for a leader to add it.
+    /// [`Self::join`], or for a leader to add it.
     pub async fn open(config: RaftConfig) -> Result<Self, OpenError> {
         let settings = Arc::new(config.to_openraft()?);
         let disk = Arc::new(open_disk(&config.dir).await?);
@@ -113,11 +118,17 @@ impl RaftStore {
         let vote = log.read_vote().await;
         let vote = vote.map_err(|error| OpenError::Start(error.to_string()))?;
 
+        let inherited = log_state.last_log_id.map(|last| last.index);
+        check_backup(&disk, &config, inherited.is_some()).await?;
+
         let raft = Raft::new(node.get(), settings, network, log, machine).await;
         let raft = raft.map_err(|fatal| OpenError::Start(fatal.to_string()))?;
+        // Wait for openraft's task to run, because the metrics show no membership and no log until then.
+        let started = raft.is_initialized().await;
+        started.map_err(|fatal| OpenError::Start(fatal.to_string()))?;
         let promise = Promise::new(raft.clone(), node.get(), vote, config.timing.election_timeout);
-        let mut store = Self::start(&config, Arc::new(promise), peer_disks, applied, closed);
-        store.inherited = log_state.last_log_id.map(|last| last.index);
+        let store = Self::start(&config, Arc::new(promise), peer_disks, applied, inherited, closed);
+
         let trimming = trimming::run(store.raft.clone(), log_size, config.log, store.stop.clone());
         store.tasks().spawn(trimming);
         store.tasks().spawn(purging::run(disk, store.stop.clone()));
@@ -130,6 +141,16 @@ impl RaftStore {
             store.stop.clone(),
         );
         store.tasks().spawn(polling);
+
+        let pruning = Pruning {
+            raft: store.raft.clone(),
+            metrics: store.metrics.clone(),
+            members: store.members.clone(),
+            peer_disks: store.peer_disks.clone(),
+            reachability: store.reachability.clone(),
+            standing: store.standing.clone(),
+        };
+        store.tasks().spawn(pruning.run(store.stop.clone()));
         Ok(store)
     }
 
@@ -138,6 +159,7 @@ impl RaftStore {
         promise: Arc<Promise>,
         peer_disks: Arc<PeerDisks>,
         applied: Arc<Applied>,
+        inherited: Option<u64>,
         closed: CancellationToken,
     ) -> Self {
         let node = config.node;
@@ -152,6 +174,15 @@ impl RaftStore {
         let first = summary(&raft.metrics().borrow(), config.timing.election_timeout, &lead);
         let (published, metrics) = watch::channel(first);
         let election_timer = Arc::new(ElectionTimer::new(&config.timing));
+        let members = Members::new(raft.clone(), peer_disks.clone(), errors.clone());
+        let standing = Standing::new(
+            raft.clone(),
+            metrics.clone(),
+            election_timer.clone(),
+            peer_disks.clone(),
+            config.timing.election_timeout,
+            inherited.is_some(),
+        );
 
         let mut tasks = JoinSet::new();
         tasks.spawn(proposals::run(raft.clone(), errors.clone(), queue, stop.clone()));
@@ -179,13 +210,14 @@ impl RaftStore {
         Self {
             node,
             raft,
-            inherited: None,
+            inherited,
             applied,
             proposals,
             room: Arc::new(Semaphore::new(MAX_PENDING_KIB)),
             proposing: TaskTracker::new(),
             election_timer,
-            progress: Arc::new(LogProgress::new(config.timing.election_timeout)),
+            standing: Arc::new(standing),
+            members: Arc::new(members),
             peer_disks,
             timing: config.timing.clone(),
             metrics,
@@ -230,117 +262,75 @@ impl RaftStore {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forms a new group of these members. Call it on one of them; later calls do nothing.
-    pub async fn form_group(&self, members: BTreeMap<NodeId, Member>) -> Result<(), OpenError> {
-        let node = self.node;
-        if !members.contains_key(&node) {
-            return Err(OpenError::NotAMember { node });
-        }
-        if self.is_in_group().await? {
-            return Ok(());
-        }
-        self.check_disk_identity(&members).await?;
-        if !self.peer_disks.begin().await? {
-            // A leader has contacted this node in the meantime, so it already belongs to a group.
-            return Ok(());
-        }
-        match self.raft.initialize(numbered(&members)).await {
-            // `NotAllowed` means that a leader has contacted this node in the meantime.
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(InitializeError::NotInMembers(_))) => Err(OpenError::NotAMember { node }),
-            Err(RaftError::Fatal(fatal)) => Err(OpenError::Start(fatal.to_string())),
-        }
+    /// Whether this node has no log, because it has never been in a group or has lost its disk.
+    pub fn is_empty(&self) -> bool {
+        self.standing.is_empty()
     }
 
-    /// Fails if another member knows this node ID with a different disk. Call it on the first start, because the node
-    /// alone cannot tell a first start from a start after data loss. Does nothing once the node is in a group.
-    pub async fn check_disk_identity(&self, members: &BTreeMap<NodeId, Member>) -> Result<(), OpenError> {
-        if self.is_in_group().await? {
-            return Ok(());
-        }
-        let others = members.iter().filter(|(other, _)| **other != self.node);
-        let asked = others.map(async |(other, member)| {
-            let peer = Peer::new(other.get(), member, self.peer_disks.clone());
-            peer.rejection_reason(self.timing.election_timeout).await
-        });
-        match join_all(asked).await.into_iter().flatten().next() {
-            Some(reason) => Err(OpenError::Replaced { reason }),
-            None => Ok(()),
-        }
+    /// Keeps this node a member: it joins its group whenever it must, or forms it. Drop the future to stop.
+    pub async fn join(&self, contacts: &Contacts, support: &dyn JoinSupport) -> Infallible {
+        let joining = Joining {
+            raft: &self.raft,
+            peer_disks: &self.peer_disks,
+            standing: &self.standing,
+            support,
+            election_timeout: self.timing.election_timeout,
+        };
+        joining.run(contacts).await
     }
 
-    /// Seeds the empty data directory of a stopped node, so that a new group of these members starts from `state`. Call
-    /// it only for the first member; the others replicate from it. The caller must first remove anything from `state`
-    /// that does not belong to the new group.
-    pub async fn restore(
-        config: &RaftConfig,
+    /// Sets the nodes that a supervisor runs. A listed node joins again after a removal, the leader removes the others
+    /// once they stop, and [`ClusterStore::wait_until_spare`] takes effect.
+    pub fn set_member_list(&self, members: BTreeMap<NodeId, Member>) {
+        self.standing.set_listed(members);
+    }
+
+    /// Forms a new group of these members, which must all be running and empty. It starts from `state`, if there is
+    /// one. Does nothing if this node has a log.
+    pub async fn form_group(
+        &self,
         members: &BTreeMap<NodeId, Member>,
-        state: ClusterState,
+        state: Option<ClusterState>,
     ) -> Result<(), OpenError> {
-        if !members.contains_key(&config.node) {
-            return Err(OpenError::NotAMember { node: config.node });
+        if !self.is_empty() {
+            return Ok(());
         }
-        // Only the first member may restore. If it started with an empty disk instead, it would form a separate group.
-        if let Some(first) = members
-            .keys()
-            .next()
-            .copied()
-            .filter(|first| *first != config.node)
-        {
-            let node = config.node;
-            return Err(OpenError::NotFirst { node, first });
-        }
-
-        let disk = Arc::new(open_disk(&config.dir).await?);
-        let closed = disk.closed();
-        let members = numbered(members);
-        let begun = disk.run(move |disk| disk.bootstrap(members, &state)).await;
-        drop(disk);
-        closed.cancelled().await;
-
-        if begun? {
-            Ok(())
-        } else {
-            let dir = config.dir.clone();
-            Err(OpenError::NotEmpty { dir })
-        }
+        let survey = Survey::take(members, &self.peer_disks).await;
+        survey.form(&self.raft, &self.peer_disks, members, state).await
     }
 
-    /// Opens a node that starts as a single-node group. Waits until it is the leader, unless other nodes have joined
-    /// the group since. While the node is the only member, its addresses may change between starts.
+    /// Opens a node that starts as an empty single-node group. See [`Self::start_alone`].
     pub async fn open_single(config: RaftConfig) -> Result<Self, OpenError> {
         let member = config.member.clone();
-        let members = BTreeMap::from([(config.node, member.clone())]);
-        let timeout = config.timing.quorum;
-        let began = Instant::now();
         let store = Self::open(config).await?;
-        store.form_group(members).await?;
+        store.start_alone(member, None).await?;
+        Ok(store)
+    }
 
-        let mut metrics = store.metrics();
+    /// Forms a single-node group, unless this node has a log. Waits until it is the leader, unless other nodes have
+    /// joined the group since. While the node is the only member, its addresses may change between starts.
+    pub async fn start_alone(&self, member: Member, state: Option<ClusterState>) -> Result<(), OpenError> {
+        let began = Instant::now();
+        self.form_group(&[(self.node, member.clone())].into(), state)
+            .await?;
+
+        let mut metrics = self.metrics();
         let is_settled = |metrics: &StoreMetrics| metrics.is_leader() || metrics.failure.is_some();
         // If the group has grown, the election depends on the other nodes, so do not wait for it.
-        let is_alone = |store: &Self| store.members().iter().all(|member| member.node == store.node);
-        while is_alone(&store) {
+        while self.members().iter().all(|member| member.node == self.node) {
             let leads = tokio::time::timeout(POLL_INTERVAL, metrics.wait_for(is_settled)).await;
             if matches!(leads, Ok(Ok(_))) {
                 break;
             }
-            if began.elapsed() > timeout {
+            if began.elapsed() > self.timing.quorum {
                 return Err(OpenError::Start("it did not become the leader".to_owned()));
             }
         }
 
-        if let Err(error) = members::update_sole_member(&store.raft, &store.errors, store.node, member).await
-        {
+        if let Err(error) = self.members.update_sole_member(self.node, member).await {
             tracing::warn!(%error, "this node's new addresses were not recorded; other nodes will use the old ones");
         }
-        Ok(store)
-    }
-
-    /// Whether this node already belongs to a group, according to its disk.
-    pub async fn is_in_group(&self) -> Result<bool, OpenError> {
-        let initialized = self.raft.is_initialized().await;
-        initialized.map_err(|fatal| OpenError::Start(fatal.to_string()))
+        Ok(())
     }
 
     /// Returns the gRPC service to serve on the peer port.
@@ -348,7 +338,7 @@ impl RaftStore {
         PeerService::new(
             self.raft.clone(),
             self.election_timer.clone(),
-            self.progress.clone(),
+            self.standing.clone(),
             self.promise.clone(),
             self.peer_disks.clone(),
             self.logins.clone(),
@@ -456,21 +446,7 @@ impl ClusterStore for RaftStore {
     }
 
     fn check_replication(&self) -> Result<(), NotReplicating> {
-        if self.metrics.borrow().is_leader() {
-            return Ok(());
-        }
-        if !self.election_timer.is_reached_by_leader() {
-            let rejection = self.peer_disks.own_mismatch();
-            return Err(
-                rejection.map_or(NotReplicating::NoLeader, |reason| NotReplicating::Rejecting {
-                    reason,
-                }),
-            );
-        }
-        if !self.progress.keeps_up() {
-            return Err(NotReplicating::Behind);
-        }
-        Ok(())
+        self.standing.check_replication()
     }
 
     fn members(&self) -> Vec<GroupMember> {
@@ -483,12 +459,21 @@ impl ClusterStore for RaftStore {
     }
 
     async fn add_member(&self, node: NodeId, member: Member) -> Result<(), StoreError> {
+        self.ensure_linearizable().await?;
         let required = self.read_local(ClusterState::protocol);
-        members::add(&self.raft, &self.peer_disks, &self.errors, node, member, required).await
+        self.members.add(node, member, required).await
     }
 
     async fn remove_member(&self, node: NodeId) -> Result<(), StoreError> {
-        members::remove(&self.raft, &self.peer_disks, &self.errors, node).await
+        self.ensure_linearizable().await?;
+        self.members.remove(node).await
+    }
+
+    async fn wait_until_spare(&self) {
+        if self.standing.listed().is_some() {
+            let election_timeout = self.timing.election_timeout;
+            departure::wait_until_spare(&self.raft, &self.peer_disks, &self.standing, election_timeout).await;
+        }
     }
 
     async fn hand_over(&self) {
@@ -534,11 +519,4 @@ impl ClusterStore for RaftStore {
             tracing::warn!(node = %self.node, "the log is still open after the shutdown");
         }
     }
-}
-
-fn numbered(members: &BTreeMap<NodeId, Member>) -> BTreeMap<u64, Member> {
-    members
-        .iter()
-        .map(|(id, member)| (id.get(), member.clone()))
-        .collect()
 }

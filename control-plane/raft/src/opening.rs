@@ -1,12 +1,14 @@
 //! Opens a data directory, and defines the errors of starting a node.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_types::NodeId;
 
-use crate::disk::{Disk, DiskError};
+use crate::RaftConfig;
+use crate::disk::{Disk, DiskError, Head};
 use crate::machine::LoadError;
 use crate::peer_disks::IdentityError;
 
@@ -25,15 +27,15 @@ pub enum OpenError {
     Config(#[from] Box<openraft::ConfigError>),
     #[error("could not start the node: {0}")]
     Start(String),
-    #[error("could not take part in the group: {reason}")]
-    Replaced { reason: String },
+    #[error("could not form the group: all its members must be running and empty")]
+    NotAllEmpty,
     #[error("could not store the group's identity")]
     Identity(#[from] IdentityError),
-    #[error("could not form the group: node {node} must be one of its members")]
+    #[error("node {node} is not in the list of members: add it to the list, or correct `--node-id`")]
     NotAMember { node: NodeId },
     #[error(
-        "node {node} cannot restore the backup, because node {first} is the first initial member and would form a \
-         separate group: start only node {first} with `--restore`, and the others with empty data directories"
+        "node {node} cannot restore the backup, because node {first} is the first initial member and forms the \
+         group: start only node {first} with `--restore`, and the others with empty data directories"
     )]
     NotFirst { node: NodeId, first: NodeId },
     #[error(
@@ -64,5 +66,34 @@ pub(crate) async fn open_disk(dir: &Path) -> Result<Disk, DiskError> {
             }
             opened => return opened,
         }
+    }
+}
+
+/// Refuses a backup for a node that has state, unless the node was given the same one while it was empty. The setting
+/// can then stay, but an operator who forgets to empty the directory learns that nothing was restored.
+pub(crate) async fn check_backup(
+    disk: &Arc<Disk>,
+    config: &RaftConfig,
+    has_state: bool,
+) -> Result<(), OpenError> {
+    let named = config
+        .backup
+        .as_ref()
+        .map(|path| path.to_string_lossy().into_owned());
+    let is_accepted = disk.run(move |disk| {
+        let stored: Option<String> = disk.get(Head::Backup)?.flatten();
+        if has_state || stored == named {
+            return Ok(named.is_none() || stored == named);
+        }
+        disk.put(Head::Backup, &named)?;
+        disk.sync().map(|()| true)
+    });
+
+    if is_accepted.await? {
+        Ok(())
+    } else {
+        Err(OpenError::NotEmpty {
+            dir: config.dir.clone(),
+        })
     }
 }

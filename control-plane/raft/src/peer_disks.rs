@@ -1,15 +1,16 @@
-//! Tracks the disk IDs of a node's peers. A node that has lost its disk has forgotten its acknowledgements and votes,
-//! so it must not rejoin under the same node ID.
+//! Tracks the disk IDs of a node's peers. A member is a node ID together with a disk: a node that has lost its disk has
+//! forgotten its acknowledgements and votes, so it counts again only after a leader has admitted the new disk.
 //!
-//! Every disk has an ID. A group's ID is the ID of the disk that formed it. Each peer message carries both. A node
-//! remembers the first disk ID that it sees for a node ID. A leader does so before it counts an acknowledgement from
-//! that disk, and includes the IDs that it knows in every message.
+//! Every disk has an ID. A group's ID is the ID of the disk that formed it. Each peer message carries both. The node
+//! that forms the group or admits a member records the disk ID first, and a leader includes the IDs that it knows in
+//! every message.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex as AsyncMutex;
@@ -19,6 +20,7 @@ use towpath_wire::v1::PeerRequest;
 
 use crate::channels::Channels;
 use crate::disk::{Disk, DiskError, Head};
+use crate::types::LogId;
 
 /// The persisted group ID and peer disk IDs. A new field needs a serde default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +33,17 @@ pub(crate) struct KnownDisks {
     /// A counter that is incremented on each change. Not serialized while zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) revision: u64,
+    /// Set if a leader has admitted this disk to an existing group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) admission: Option<Admission>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Admission {
+    /// The node ID for which the disk was admitted.
+    pub(crate) node: u64,
+    /// The leader's commit at that time. It follows every committed entry that an earlier disk of this node held.
+    pub(crate) after: LogId,
 }
 
 #[derive(Debug)]
@@ -44,16 +57,15 @@ struct Kept {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error(
-        "the data directory of node {node} is not the one that the group knows: a node that has lost its data cannot \
-         rejoin, because it has forgotten the writes that it acknowledged. If the node's `--node-id` is wrong or \
-         missing, correct that. Otherwise start it with an empty data directory under a new number with `--join`, then \
-         remove the old number with `kcctl cluster remove {node}`"
+        "the data directory of node {node} is not the one that the group knows: the leader replaces the member if the \
+         node has `--initial-members` or `--join`, and a majority of the nodes runs. If the node has not lost its data, \
+         correct its `--node-id` or `--data-dir`"
     )]
     Disk { node: u64 },
     #[error(
-        "node {node} received a message from a node of another group: all initial members must be started with the \
-         same list, and only the first may restore a backup. Restart the node that formed a separate group with an \
-         empty data directory under a new number with `--join`"
+        "node {node} received a message from a node of another group: one of them has the data directory of another \
+         cluster, or formed a cluster of its own. Start that node with an empty data directory, and with \
+         `--initial-members` or `--join`"
     )]
     Group { node: u64 },
     #[error("node {node} is stopping and no longer accepts messages")]
@@ -86,8 +98,8 @@ pub(crate) struct PeerDisks {
     turn: Arc<AsyncMutex<()>>,
     /// The nodes for which an error has been logged. A std mutex: held only briefly.
     logged: Mutex<BTreeSet<u64>>,
-    /// The error, once the group has addressed this node as the owner of another disk.
-    own_mismatch: OnceLock<String>,
+    /// Whether the group has addressed this node as the owner of another disk, since a leader last reached it.
+    is_mismatched: AtomicBool,
     /// The gRPC channels to peers. Stored here because all code that connects to a peer already holds this struct.
     pub(crate) channels: Channels,
 }
@@ -105,7 +117,7 @@ impl PeerDisks {
             }),
             turn: Arc::default(),
             logged: Mutex::default(),
-            own_mismatch: OnceLock::new(),
+            is_mismatched: AtomicBool::new(false),
             channels: Channels::new(dialer),
         })
     }
@@ -122,8 +134,14 @@ impl PeerDisks {
         self.lock().known.clone()
     }
 
-    pub(crate) fn own_mismatch(&self) -> Option<String> {
-        self.own_mismatch.get().cloned()
+    pub(crate) fn is_mismatched(&self) -> bool {
+        self.is_mismatched.load(Ordering::Relaxed)
+    }
+
+    /// The entry that a candidate's log must reach to get this node's vote, even its own. An admitted node receives the
+    /// log from its start, where its ID may be a voter's. Two such nodes could otherwise elect each other.
+    pub(crate) fn vote_floor(&self) -> Option<LogId> {
+        self.lock().known.admission.map(|admission| admission.after)
     }
 
     fn lock(&self) -> MutexGuard<'_, Kept> {
@@ -131,11 +149,10 @@ impl PeerDisks {
     }
 
     /// Checks that a message is addressed to this disk and group, and that the sender's disk has not been replaced.
-    pub(crate) fn admit(&self, request: &PeerRequest) -> Result<(), IdentityError> {
+    pub(crate) fn check(&self, request: &PeerRequest) -> Result<(), IdentityError> {
         if is_another(Some(&self.own), &request.target_disk) {
-            let error = IdentityError::Disk { node: self.node };
-            self.own_mismatch.get_or_init(|| error.to_string());
-            return Err(self.log(error, self.node));
+            self.is_mismatched.store(true, Ordering::Relaxed);
+            return Err(self.log(IdentityError::Disk { node: self.node }, self.node));
         }
         let kept = self.lock();
         let known = &kept.known;
@@ -156,6 +173,8 @@ impl PeerDisks {
         if !self.record_if_newest(at) {
             return Ok(());
         }
+        self.is_mismatched.store(false, Ordering::Relaxed);
+
         let mut disks = told.disks.clone();
         // Ignore the leader's entry for this node, which knows its own disk better than the leader does.
         disks.remove(&self.node);
@@ -193,20 +212,35 @@ impl PeerDisks {
         Ok(())
     }
 
-    /// Forgets a node's disk, so that the ID of a former member can be reused with another disk.
-    pub(crate) async fn forget(self: &Arc<Self>, node: u64) -> Result<(), IdentityError> {
+    /// Records the disk of a node that this leader admits, in place of any earlier one.
+    pub(crate) async fn replace(self: &Arc<Self>, node: u64, disk: String) -> Result<(), IdentityError> {
         self.change(move |known| {
-            known.disks.remove(&node);
+            known.disks.insert(node, disk.clone());
         })
         .await
     }
 
-    /// Makes this disk's ID the group ID, unless the disk already belongs to a group. Returns whether this disk formed
-    /// the group.
-    pub(crate) async fn begin(self: &Arc<Self>) -> Result<bool, IdentityError> {
+    /// Records that a leader admits this disk.
+    pub(crate) async fn note_admission(self: &Arc<Self>, after: LogId) -> Result<(), IdentityError> {
+        let node = self.node;
+        self.change(move |known| {
+            let after = known.admission.map_or(after, |earlier| after.max(earlier.after));
+            known.admission = Some(Admission { node, after });
+        })
+        .await
+    }
+
+    /// Makes this disk's ID the ID of a new group with these other disks. Returns false and changes nothing if the disk
+    /// belongs to another disk's group.
+    pub(crate) async fn begin(
+        self: &Arc<Self>,
+        others: BTreeMap<u64, String>,
+    ) -> Result<bool, IdentityError> {
         let own = self.own.clone();
         self.change(move |known| {
-            known.group.get_or_insert_with(|| own.clone());
+            if *known.group.get_or_insert_with(|| own.clone()) == own {
+                known.disks.clone_from(&others);
+            }
         })
         .await?;
         Ok(self.known().group.as_ref() == Some(&self.own))
@@ -249,7 +283,7 @@ impl PeerDisks {
     fn log(&self, error: IdentityError, about: u64) -> IdentityError {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.insert(about) {
-            tracing::error!(node = self.node, %error, "rejecting messages because of an identity mismatch of node {about}");
+            tracing::warn!(node = self.node, %error, "rejecting messages because of an identity mismatch of node {about}");
         }
         error
     }
@@ -258,7 +292,7 @@ impl PeerDisks {
     pub(crate) fn log_refusal(&self, by: u64, status: &Status) {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.insert(by) {
-            tracing::error!(
+            tracing::warn!(
                 node = self.node,
                 by,
                 reason = status.message(),

@@ -21,7 +21,7 @@ use towpath_wire::v1::{PeerAnswer, PeerRequest};
 use crate::election::{PreVote, PreVoteAnswer};
 use crate::handover::HandOver;
 use crate::peer_disks::{KnownDisks, PeerDisks};
-use crate::types::{Member, TypeConfig, Vote};
+use crate::types::{LogId, Member, TypeConfig, Vote};
 
 /// The version of the JSON format in peer messages.
 pub(crate) const FORMAT_VERSION: u32 = 1;
@@ -36,6 +36,13 @@ pub(crate) struct Peer {
     target: u64,
     address: String,
     peer_disks: Arc<PeerDisks>,
+}
+
+/// A node's response to [`Peer::identify`].
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub(crate) disk: String,
+    pub(crate) answer: PreVoteAnswer,
 }
 
 pub(crate) type PeerError<E> = RPCError<u64, Member, E>;
@@ -132,16 +139,37 @@ impl Peer {
         Ok(answer.promised_ms.map(Duration::from_millis))
     }
 
-    /// Returns the peer's reason for rejecting this node because one of the two has lost its disk. Returns `None` if
-    /// the peer accepts messages or does not respond.
-    pub(crate) async fn rejection_reason(&self, timeout: Duration) -> Option<String> {
-        let refused = self.probe(timeout).await.err()?;
-        (refused.code() == Code::AlreadyExists).then(|| refused.message().to_owned())
-    }
+    /// Asks whichever process has the peer's ID and address about itself, even if it has another disk than the member.
+    /// With `joins_after`, also admits it.
+    pub(crate) async fn identify(
+        &self,
+        joins_after: Option<LogId>,
+        timeout: Duration,
+    ) -> Result<Identity, Status> {
+        let message = PreVote {
+            joins_after,
+            ..self.probe_message()
+        };
+        let mut request = self.request(&message, timeout);
+        request.get_mut().disk.clear();
+        request.get_mut().target_disk.clear();
 
-    /// Whether the peer is reachable and accepts this node's messages.
-    pub(crate) async fn is_reachable(&self, timeout: Duration) -> bool {
-        self.probe(timeout).await.is_ok()
+        let client = self.client::<Infallible>();
+        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
+        let response = within(timeout, client.canvass(request)).await;
+        if response.as_ref().is_err_and(is_unreachable) {
+            self.peer_disks.channels.discard(&self.address);
+        }
+
+        let response = response?.into_inner();
+        check_format(response.format_version)?;
+        match serde_json::from_slice::<Result<PreVoteAnswer, Infallible>>(&response.body) {
+            Ok(Ok(answer)) => Ok(Identity {
+                disk: response.disk,
+                answer,
+            }),
+            Err(error) => Err(Status::internal(error.to_string())),
+        }
     }
 
     /// Returns what the peer reports about itself, or `None` if it does not respond.
@@ -154,20 +182,14 @@ impl Peer {
         answer.ok()
     }
 
-    /// A pre-vote that serves as a probe: every node responds, but no node with a log grants it, so it has no effect.
+    /// A pre-vote that serves as a probe: every node responds, but none grants it, so it has no effect.
     fn probe_message(&self) -> PreVote {
         PreVote {
             candidate: self.peer_disks.node(),
             last_log_id: None,
             leader: None,
+            joins_after: None,
         }
-    }
-
-    pub(crate) async fn probe(&self, timeout: Duration) -> Result<(), Status> {
-        let client = self.client::<Infallible>();
-        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
-        let request = self.request(&self.probe_message(), timeout);
-        within(timeout, client.canvass(request)).await.map(drop)
     }
 
     fn request(&self, body: &impl Serialize, timeout: Duration) -> Request<PeerRequest> {
@@ -180,13 +202,19 @@ impl Peer {
         body: &impl Serialize,
         timeout: Duration,
     ) -> Request<PeerRequest> {
+        // A node that has missed this one's admission still knows its earlier disk, and must follow it all the same.
+        let is_admitted = known
+            .admission
+            .is_some_and(|admission| admission.node == self.peer_disks.node());
+        let disk = if is_admitted { "" } else { self.peer_disks.own() };
+
         let message = PeerRequest {
             format_version: FORMAT_VERSION,
             target: self.target,
             body: encode(body),
             attachment: Vec::new(),
             sender: self.peer_disks.node(),
-            disk: self.peer_disks.own().to_owned(),
+            disk: disk.to_owned(),
             target_disk: known.disks.get(&self.target).cloned().unwrap_or_default(),
             group: known.group.clone().unwrap_or_default(),
             disks: HashMap::new(),
@@ -237,14 +265,22 @@ async fn within<T>(timeout: Duration, call: impl Future<Output = Result<T, Statu
 
 /// Converts a gRPC failure. openraft backs off after `Unreachable`, and retries other errors immediately.
 fn to_peer_error<E: std::error::Error>(status: &Status) -> PeerError<E> {
-    match status.code() {
-        Code::Unavailable
-        | Code::FailedPrecondition
-        | Code::Unimplemented
-        | Code::AlreadyExists
-        | Code::PermissionDenied => Unreachable::new(status).into(),
-        _ => NetworkError::new(status).into(),
+    if is_unreachable(status) {
+        Unreachable::new(status).into()
+    } else {
+        NetworkError::new(status).into()
     }
+}
+
+fn is_unreachable(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::Unavailable
+            | Code::FailedPrecondition
+            | Code::Unimplemented
+            | Code::AlreadyExists
+            | Code::PermissionDenied
+    )
 }
 
 pub(crate) fn check_format(version: u32) -> Result<(), Status> {

@@ -1,5 +1,6 @@
 //! Polls the other members, to learn which are reachable, which protocol they have and which require logins.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,9 +13,10 @@ use crate::members;
 use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
 use crate::reachability::Reachability;
+use crate::standing::Report;
 use crate::types::Raft;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The polling task. Runs until the store stops, also on followers, which may become the leader at any time.
@@ -28,13 +30,13 @@ pub(crate) async fn run(
     let poll = async {
         loop {
             let answers = poll_all(&raft, &peer_disks).await;
-            let answers = answers.iter();
+            let answers = answers.iter().map(|(node, answer)| (*node, answer.as_ref()));
             reachability.note(
                 answers
                     .clone()
-                    .map(|(node, answer)| (*node, answer.map(|answer| answer.protocol))),
+                    .map(|(node, answer)| (node, answer.map(|answer| answer.protocol))),
             );
-            logins.note(answers.map(|(node, answer)| (*node, answer.map(|answer| answer.requires_logins))));
+            logins.note(answers.map(|(node, answer)| (node, answer.map(|answer| answer.requires_logins))));
 
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -54,4 +56,12 @@ async fn poll_all(raft: &Raft, peer_disks: &Arc<PeerDisks>) -> Vec<(u64, Option<
         (node, peer.poll(RESPONSE_TIMEOUT).await)
     });
     join_all(polls).await
+}
+
+/// Polls every other member, and returns the reports of those that respond.
+pub(crate) async fn reports(raft: &Raft, peer_disks: &Arc<PeerDisks>) -> BTreeMap<u64, Report> {
+    let answers = poll_all(raft, peer_disks).await.into_iter();
+    answers
+        .filter_map(|(node, answer)| Some((node, answer?.report)))
+        .collect()
 }

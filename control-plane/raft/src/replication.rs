@@ -23,6 +23,8 @@ pub enum NotReplicating {
     Behind,
     #[error("This node rejects the other nodes' messages: {reason}")]
     Rejecting { reason: String },
+    #[error("This node is not a member of a group yet: {reason}")]
+    Joining { reason: String },
 }
 
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use crate::logins::GroupLogins;
 use crate::peer_disks::PeerDisks;
 use crate::peers::{FORMAT_VERSION, MESSAGE_BYTES, check_format, encode};
 use crate::promise::Promise;
-use crate::replication::LogProgress;
+use crate::standing::Standing;
 use crate::types::{LogId, Raft, TypeConfig, Vote};
 
 /// Handles messages from the other nodes. Serve it only on the peer port.
@@ -25,7 +25,7 @@ pub struct PeerService {
     node: u64,
     raft: Raft,
     election_timer: Arc<ElectionTimer>,
-    progress: Arc<LogProgress>,
+    standing: Arc<Standing>,
     promise: Arc<Promise>,
     peer_disks: Arc<PeerDisks>,
     logins: Arc<GroupLogins>,
@@ -43,7 +43,7 @@ impl PeerService {
     pub(crate) fn new(
         raft: Raft,
         election_timer: Arc<ElectionTimer>,
-        progress: Arc<LogProgress>,
+        standing: Arc<Standing>,
         promise: Arc<Promise>,
         peer_disks: Arc<PeerDisks>,
         logins: Arc<GroupLogins>,
@@ -52,7 +52,7 @@ impl PeerService {
             node: peer_disks.node(),
             raft,
             election_timer,
-            progress,
+            standing,
             promise,
             peer_disks,
             logins,
@@ -96,7 +96,7 @@ impl PeerService {
                 "this is node {node}, not node {asked}"
             )));
         }
-        self.peer_disks.admit(request).map_err(|error| error.status())?;
+        self.peer_disks.check(request).map_err(|error| error.status())?;
 
         serde_json::from_slice(&request.body).map_err(|error| {
             Status::invalid_argument(format!("the message of another node could not be read: {error}"))
@@ -123,7 +123,7 @@ impl RaftPeers for PeerService {
         let reaches_commit = last.or(message.prev_log_id) >= message.leader_commit;
         let answer = self.raft.append_entries(message).await;
         if reaches_commit && matches!(answer, Ok(AppendEntriesResponse::Success)) {
-            self.progress.note_caught_up();
+            self.standing.note_caught_up();
         }
         Ok(self.answered(&answer))
     }
@@ -131,6 +131,12 @@ impl RaftPeers for PeerService {
     async fn vote(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message: VoteRequest<u64> = self.open(request.get_ref())?;
         self.check_may_vote(message.last_log_id)?;
+        if message.last_log_id < self.peer_disks.vote_floor() {
+            return Err(Status::failed_precondition(format!(
+                "node {} cannot vote for a candidate whose log ends before its admission",
+                self.node
+            )));
+        }
 
         match self.promise.unless_bound(self.raft.vote(message)).await {
             Some(answer) => Ok(self.answered(&answer)),
@@ -158,12 +164,19 @@ impl RaftPeers for PeerService {
         Ok(self.answered(&Ok::<(), Infallible>(())))
     }
 
-    /// Handles a pre-vote or a lease renewal. `canvass` is their name on the wire.
+    /// Handles a pre-vote, a poll, an admission or a lease renewal. `canvass` is their name on the wire.
     async fn canvass(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message: PreVote = self.open(request.get_ref())?;
         self.check_may_vote(message.last_log_id)?;
-        let mut answer = election::answer(&self.raft, &self.election_timer, &message);
+        if let Some(after) = message.joins_after {
+            let noted = self.peer_disks.note_admission(after).await;
+            noted.map_err(|error| error.status())?;
+        }
+
+        let floor = self.peer_disks.vote_floor();
+        let mut answer = election::answer(&self.raft, &self.election_timer, floor, &message);
         answer.requires_logins = self.logins.is_required_here();
+        answer.report = self.standing.report_to(message.candidate);
 
         if let Some(leader) = message.leader
             && let Some(promised) = self.promise.renew(leader).await

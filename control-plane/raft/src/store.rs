@@ -60,7 +60,7 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
     }
 
     /// Adds a node to the group. The node receives the state first, and becomes a voter once it has caught up. Adding
-    /// an existing voter does nothing, but fails if that voter does not answer. Leader only.
+    /// an existing voter does nothing, unless the node has another disk and so replaces it. Leader only.
     async fn add_member(&self, node: NodeId, member: Member) -> Result<(), StoreError> {
         let _ = member;
         Err(StoreError::Alone { node })
@@ -71,6 +71,9 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
     async fn remove_member(&self, node: NodeId) -> Result<(), StoreError> {
         Err(StoreError::Alone { node })
     }
+
+    /// Announces a shutdown. If a supervisor manages the group, waits until the majority no longer needs this node.
+    async fn wait_until_spare(&self) {}
 
     /// Prepares for shutdown: if this node is the leader, transfers leadership and waits for the new leader. This node
     /// never becomes the leader again, and proposals fail with [`StoreError::NotLeader`] if another node can take them.

@@ -15,7 +15,7 @@ use towpath_types::{LogLevels, LogLevelsError, NodeId, SettingError};
 
 use crate::config::{
     Config, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_PEER_ADDRESS, DEFAULT_REST_ADDRESS, Group,
-    MemberError, Storage, default_lease, parse_members,
+    MemberError, MembersFileError, Storage, default_lease, parse_members, read_members,
 };
 use crate::placement::{Balance, PlacementSettings};
 use crate::security::{Security, TlsFlags};
@@ -68,16 +68,26 @@ struct Settings {
     /// Numeric ID of this node [default: 1]
     #[arg(long, env = "TOWPATH_NODE_ID")]
     node_id: Option<u64>,
-    /// The nodes that form a new group, including this one, as comma-separated NUMBER=HOST:PEER_PORT/GRPC_PORT entries.
-    /// Give every node the same list. Used only on the first start
+    /// The nodes of the group, including this one, as comma-separated NUMBER=HOST:PEER_PORT/GRPC_PORT entries. A node
+    /// with an empty data directory joins the others. If all of them are running and empty, they form a new group
     #[arg(long, env = "TOWPATH_INITIAL_MEMBERS", conflicts_with = "join")]
     initial_members: Option<String>,
-    /// Join an existing group on the first start, through the node with this gRPC address (host:port)
+    /// A file with such a list, for a supervisor such as Kubernetes. It overrides --initial-members, and is reread when
+    /// it changes. The leader removes an unlisted node once it stops. After SIGTERM, a node keeps running while the
+    /// majority needs it
+    #[arg(
+        long,
+        env = "TOWPATH_MEMBERS_FILE",
+        value_name = "FILE",
+        conflicts_with = "join"
+    )]
+    members_file: Option<PathBuf>,
+    /// Join an existing group if the data directory is empty, through the node with this gRPC address (host:port)
     #[arg(long, env = "TOWPATH_JOIN")]
     join: Option<String>,
-    /// Start a new group from a `kcctl cluster backup` file. The data directory must be empty, so use this on the first
-    /// start only. With --initial-members, pass it only to the node with the lowest ID; the others start empty. Workers
-    /// of the old group are forgotten, and anything that they still run is stopped when they register
+    /// If this node forms a new group, start it from this `kcctl cluster backup` file. All data directories must be
+    /// empty. Pass it only to the node with the lowest ID; later starts ignore it. Workers of the old group are
+    /// forgotten, and anything that they still run is stopped when they register
     #[arg(long, env = "TOWPATH_RESTORE", conflicts_with = "join")]
     restore: Option<PathBuf>,
     /// Host name or address at which others reach this node, if it listens on all interfaces [default: the host of
@@ -196,6 +206,8 @@ pub enum SettingsError {
     LoadInterval(u64),
     #[error("`initial_members` cannot be used")]
     Members(#[from] MemberError),
+    #[error("the members file `{}` cannot be used", .path.display())]
+    MembersFile { path: PathBuf, source: MembersFileError },
     #[error(transparent)]
     Security(#[from] SettingError),
 }
@@ -260,6 +272,7 @@ impl Settings {
             data_dir: self.data_dir.or(other.data_dir),
             node_id: self.node_id.or(other.node_id),
             initial_members: self.initial_members.or(other.initial_members),
+            members_file: self.members_file.or(other.members_file),
             join: self.join.or(other.join),
             restore: self.restore.or(other.restore),
             advertised_host: self.advertised_host.or(other.advertised_host),
@@ -320,19 +333,25 @@ impl Settings {
         })
     }
 
+    fn group(&self) -> Result<Group, SettingsError> {
+        if let Some(file) = self.members_file.clone() {
+            return match read_members(&file) {
+                Ok(members) => Ok(Group::Managed { file, members }),
+                Err(source) => Err(SettingsError::MembersFile { path: file, source }),
+            };
+        }
+
+        Ok(match (&self.initial_members, &self.join) {
+            (Some(members), _) => Group::Members(parse_members(members)?),
+            (None, Some(via)) => Group::Join(via.clone()),
+            (None, None) => Group::Alone,
+        })
+    }
+
     fn complete(self) -> Result<ResolvedSettings, SettingsError> {
         let security = self.security()?;
         let placement = self.placement()?;
-        let members = self.initial_members.as_deref().map(parse_members).transpose()?;
-        let group = match (self.restore, members, self.join) {
-            (Some(backup), members, _) => Group::Restored {
-                backup,
-                members: members.unwrap_or_default(),
-            },
-            (None, Some(members), _) => Group::Members(members),
-            (None, None, Some(via)) => Group::Join(via),
-            (None, None, None) => Group::Alone,
-        };
+        let group = self.group()?;
 
         let or = |value: Option<String>, default: &str| value.unwrap_or_else(|| default.to_owned());
         let storage = Storage::Disk {
@@ -341,6 +360,7 @@ impl Settings {
             peer_address: with_host(or(self.peer_address, DEFAULT_PEER_ADDRESS)),
             advertised_host: self.advertised_host,
             group,
+            restore: self.restore,
         };
 
         let election_timeout = self
@@ -429,21 +449,30 @@ mod tests {
     }
 
     #[test]
-    fn restore_flag_allows_initial_members_but_conflicts_with_join() {
-        let group = |arguments: &[&str]| {
-            let args = Args::try_parse_from([&["x", "--restore", "b"][..], arguments].concat());
-            args.ok().map(|args| match args.choose().unwrap().config.storage {
-                Storage::Disk { group, .. } => group,
-                other => panic!("{other:?}"),
-            })
+    fn members_file_overrides_the_initial_members_and_must_list_a_node() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str().unwrap();
+        let storage = |text: &str| {
+            std::fs::write(path, text).unwrap();
+            let args = Args::parse_from(["x", "--initial-members=1=a:1/2", "--members-file", path]);
+            args.choose().map(|chosen| chosen.config.storage)
         };
-        let restored = |members: &str| Group::Restored {
-            backup: "b".into(),
-            members: parse_members(members).unwrap(),
+
+        let Ok(Storage::Disk {
+            group: Group::Managed { members, .. },
+            ..
+        }) = storage("\u{feff}1=a:1/2,\r\n2=b:3/4\r\n3=[::1]:5/6\r\n")
+        else {
+            panic!("the file is not used")
         };
-        assert_eq!(group(&[]), Some(restored("")));
-        let members = "1=10.0.0.1:7084/7083,2=10.0.0.2:7084/7083";
-        assert_eq!(group(&["--initial-members", members]), Some(restored(members)));
-        assert_eq!(group(&["--join", "10.0.0.1:7083"]), None);
+        let addresses: Vec<_> = members.values().map(|member| &*member.api_address).collect();
+        assert_eq!(addresses, ["a:2", "b:4", "[::1]:6"]);
+
+        for text in ["\n", "1=a:1"] {
+            assert!(
+                matches!(storage(text), Err(SettingsError::MembersFile { .. })),
+                "{text:?}"
+            );
+        }
     }
 }

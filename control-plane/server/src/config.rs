@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use towpath_config_files::text;
 use towpath_raft::{ClusterStore, DEFAULT_ELECTION_TIMEOUT, Member};
 use towpath_transport::Protection;
 use towpath_types::{NodeId, SettingError};
@@ -70,6 +71,8 @@ pub enum Storage {
         /// `peer_address`.
         advertised_host: Option<String>,
         group: Group,
+        /// The backup from which the group starts, if this node forms it.
+        restore: Option<PathBuf>,
     },
     /// A store that the embedding process has opened. It is shut down with the node.
     Given(Arc<dyn ClusterStore>),
@@ -81,7 +84,7 @@ impl Storage {
         match self {
             Self::Disk { group, .. } => match group {
                 Group::Alone => true,
-                Group::Members(members) | Group::Restored { members, .. } => members.len() <= 1,
+                Group::Members(members) | Group::Managed { members, .. } => members.len() <= 1,
                 Group::Join(_) => false,
             },
             Self::Memory | Self::Given(_) => true,
@@ -89,20 +92,19 @@ impl Storage {
     }
 }
 
-/// How a node finds its group on the first start. Later starts read the membership from disk.
+/// How a node finds its group while its data directory is empty. Later starts read the membership from disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Group {
     /// Forms a single-node group, which others may join.
     #[default]
     Alone,
-    /// Forms a group of these members, which include this node.
+    /// Joins or forms a group of these members, which include this node.
     Members(BTreeMap<NodeId, Member>),
     /// Joins an existing group through the node with this gRPC address (`host:port`).
     Join(String),
-    /// Forms a group from the state in a backup file. If `members` is empty, the group has only this node. Otherwise
-    /// this node must be the first member; the others start with empty data directories and replicate from it.
-    Restored {
-        backup: PathBuf,
+    /// Like `Members`, but a supervisor keeps the list in `file` current, and the membership follows it.
+    Managed {
+        file: PathBuf,
         members: BTreeMap<NodeId, Member>,
     },
 }
@@ -116,9 +118,31 @@ pub struct MemberError {
     entry: String,
 }
 
-/// Parses `1=HOST:PEER_PORT/GRPC_PORT,2=…`.
+/// Why a file of members cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum MembersFileError {
+    #[error(transparent)]
+    Read(#[from] std::io::Error),
+    #[error(transparent)]
+    Member(#[from] MemberError),
+    #[error("it lists no member")]
+    Empty,
+}
+
+pub(crate) fn read_members(file: &Path) -> Result<BTreeMap<NodeId, Member>, MembersFileError> {
+    let members = parse_members(&text::read(file)?)?;
+    if members.is_empty() {
+        return Err(MembersFileError::Empty);
+    }
+    Ok(members)
+}
+
+/// Parses `1=HOST:PEER_PORT/GRPC_PORT,2=…`. Line breaks separate entries too.
 pub(crate) fn parse_members(text: &str) -> Result<BTreeMap<NodeId, Member>, MemberError> {
-    let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+    let entries = text
+        .split([',', '\n'])
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty());
     entries.map(parse_member).collect()
 }
 

@@ -1,7 +1,8 @@
 //! The life cycle of a node: it builds its components, listens, runs until it is told to stop, and then drains.
 //!
 //! Shutdown order:
-//! 1. Finish the backfill requests in progress, and transfer leadership, if this node is the leader.
+//! 1. Wait until the majority can spare this node, if a supervisor manages the group. Then finish the backfill requests
+//!    in progress, and transfer leadership, if this node is the leader.
 //! 2. Stop accepting requests, and end worker sessions and watches.
 //! 3. Wait for in-flight requests, up to the drain deadline.
 //! 4. Stop the reconcile loop and close the store.
@@ -216,6 +217,11 @@ impl Running {
         };
 
         if outcome.is_ok() {
+            tokio::select! {
+                () = self.store.wait_until_spare() => {}
+                _ = store_failure(self.store.metrics()) => {}
+            }
+
             let changes = tokio::time::timeout(self.drain_deadline, self.node.finish_pipeline_changes());
             if changes.await.is_err() {
                 tracing::warn!(

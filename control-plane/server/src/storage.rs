@@ -6,11 +6,13 @@ mod joining;
 mod restoring;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
 use towpath_raft::{
-    ClusterStore, GroupLogins, Member, MemoryStore, OpenError, PeerService, RaftConfig, RaftStore, Timing,
+    ClusterStore, Contacts, GroupLogins, Member, MemoryStore, OpenError, PeerService, RaftConfig, RaftStore,
+    Timing,
 };
 use towpath_transport::Dialer;
 use towpath_wire::v1::raft_peers_server::RaftPeersServer;
@@ -26,7 +28,7 @@ pub(crate) struct Opened {
     pub(crate) cluster: Arc<dyn ClusterStore>,
     /// The listener and service for other nodes. `None` unless the store is on disk.
     pub(crate) peers: Option<Peers>,
-    /// Set while the node still has to join its group.
+    /// The task that keeps the node a member. `None` unless its settings name other nodes.
     pub(crate) joining: Option<Joining>,
 }
 
@@ -48,7 +50,7 @@ pub(crate) async fn open(
         peers: None,
         joining: None,
     };
-    let (data_dir, node, peer_address, advertised_host, group) = match storage {
+    let (data_dir, node, peer_address, advertised_host, group, restore) = match storage {
         Storage::Memory => return Ok(alone(Arc::new(MemoryStore::default()))),
         Storage::Given(store) => return Ok(alone(Arc::clone(store))),
         Storage::Disk {
@@ -57,36 +59,27 @@ pub(crate) async fn open(
             peer_address,
             advertised_host,
             group,
-        } => (data_dir, *node, peer_address, advertised_host, group),
+            restore,
+        } => (data_dir, *node, peer_address, advertised_host, group, restore),
     };
 
     let listener = listen("peer", peer_address).await?;
     let member = member(advertised_host.as_deref(), address_of(&listener)?, grpc_address);
-    if let Group::Restored { backup, members } = group {
-        let alone = || [(node, member.clone())].into();
-        let members = Some(members.clone()).filter(|members| !members.is_empty());
-        let config = RaftConfig::new(node, member.clone(), data_dir);
-        restoring::restore(backup, &config, &members.unwrap_or_else(alone)).await?;
-    }
-
     let config = RaftConfig {
+        backup: restore.clone(),
         dialer,
         timing,
         logins,
         ..RaftConfig::new(node, member, data_dir)
     };
-    let opened = open_disk(config, group).await;
-    let (store, joining) = opened.map_err(|source| StartError::Store {
-        data_dir: data_dir.clone(),
-        source: Box::new(source),
-    })?;
+    let (store, joining) = open_disk(config, group).await?;
 
     let peers = Peers {
         listener,
         service: store.peer_service(),
     };
     Ok(Opened {
-        cluster: Arc::new(store),
+        cluster: store,
         peers: Some(peers),
         joining,
     })
@@ -106,40 +99,62 @@ fn member(advertised_host: Option<&str>, peer: SocketAddr, grpc: SocketAddr) -> 
     }
 }
 
-async fn open_disk(mut config: RaftConfig, group: &Group) -> Result<(RaftStore, Option<Joining>), OpenError> {
+async fn open_disk(
+    mut config: RaftConfig,
+    group: &Group,
+) -> Result<(Arc<RaftStore>, Option<Joining>), StartError> {
     let node = config.node;
-    match group {
-        Group::Alone => Ok((RaftStore::open_single(config).await?, None)),
-        Group::Restored { members, .. } if members.is_empty() => {
-            Ok((RaftStore::open_single(config).await?, None))
-        }
-        // The restored state already has the members.
-        Group::Restored { .. } => Ok((RaftStore::open(config).await?, None)),
-        Group::Members(members) => {
-            let own = members.get(&node).ok_or(OpenError::NotAMember { node })?;
-            config.member = own.clone();
-            let store = RaftStore::open(config).await?;
-            // A node that has lost its disk must not restart under the same node ID.
-            store.check_disk_identity(members).await?;
-            // Only one node forms the group.
-            if members.keys().next() == Some(&node) {
-                store.form_group(members.clone()).await?;
+    let contacts = match group {
+        Group::Alone => return Ok((Arc::new(open_alone(config).await?), None)),
+        Group::Join(via) => Contacts::Node(via.clone()),
+        Group::Members(members) | Group::Managed { members, .. } => {
+            let own = members.get(&node).ok_or(OpenError::NotAMember { node });
+            config.member = own.map_err(unusable(&config.dir))?.clone();
+
+            let first = *members.keys().next().unwrap_or(&node);
+            if config.backup.is_some() && first != node {
+                return Err(unusable(&config.dir)(OpenError::NotFirst { node, first }));
             }
-            Ok((store, None))
+            Contacts::Members(members.clone())
         }
-        Group::Join(via) => {
-            let store = RaftStore::open(config.clone()).await?;
-            let joining = if store.is_in_group().await? {
-                None
-            } else {
-                Some(Joining {
-                    via: via.clone(),
-                    node,
-                    member: config.member,
-                    dialer: config.dialer,
-                })
-            };
-            Ok((store, joining))
-        }
+    };
+
+    let store = RaftStore::open(config.clone()).await;
+    let store = Arc::new(store.map_err(unusable(&config.dir))?);
+    restoring::log_if_ignored(&store, &config);
+
+    let mut members_file = None;
+    if let Group::Managed { file, members } = group {
+        store.set_member_list(members.clone());
+        members_file = Some(file.clone());
+    }
+
+    let joining = Joining {
+        store: Arc::clone(&store),
+        config,
+        contacts,
+        members_file,
+    };
+    Ok((store, Some(joining)))
+}
+
+async fn open_alone(config: RaftConfig) -> Result<RaftStore, StartError> {
+    let store = RaftStore::open(config.clone()).await;
+    let store = store.map_err(unusable(&config.dir))?;
+    restoring::log_if_ignored(&store, &config);
+
+    let state = match &config.backup {
+        Some(backup) if store.is_empty() => Some(restoring::read(backup).await?),
+        _ => None,
+    };
+    let started = store.start_alone(config.member, state).await;
+    started.map_err(unusable(&config.dir))?;
+    Ok(store)
+}
+
+fn unusable(data_dir: &Path) -> impl FnOnce(OpenError) -> StartError {
+    move |source| StartError::Store {
+        data_dir: data_dir.to_owned(),
+        source: Box::new(source),
     }
 }

@@ -15,9 +15,9 @@ pub const FORMAT_VERSION: u32 = 1;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "could not read the {what}: it is damaged, or was written by a newer version; \
-     run the newer version, or replace this node: start one with an empty data directory under a new number with \
-     `--join`, then remove the old number with `kcctl cluster remove`; if the whole group is lost, start a new one \
-     from a backup with `--restore`"
+     run the newer version, or, if a majority of the nodes is running, start this one with an empty data directory, \
+     and with `--initial-members` or `--join`; if the whole group is lost, start a new one from a backup with \
+     `--restore`"
 )]
 pub struct DecodeError {
     what: &'static str,

@@ -23,14 +23,14 @@ pub(crate) enum MembersCommand {
     Members(OutputArgs),
     /// Adds a node to the control plane and waits until it has caught up
     ///
-    /// The node must be running and must not belong to a group yet. A node started with `--join` adds itself, so this
-    /// command is not needed for it.
+    /// The node must be running and must not belong to another group. An empty node with `--initial-members` or
+    /// `--join` adds itself, so this command is not needed for it.
     Add(AddArgs),
     /// Removes a node from the control plane, whether or not it is running
     ///
     /// The request is rejected if too many of the remaining nodes are unreachable, because a group without a majority
-    /// cannot add nodes again. To replace a node that has lost its data, first add a node with an empty data directory
-    /// and a new number, then remove the old one.
+    /// cannot add nodes again. A node that has only lost its data need not be removed: start it again, and the leader
+    /// replaces it.
     Remove {
         /// Number of the node
         #[arg(value_name = "NODE")]

@@ -90,7 +90,7 @@ fn certified_host(config: &Config) -> Option<String> {
     };
     config.security.tls.as_ref()?;
     let listed = match group {
-        Group::Members(members) | Group::Restored { members, .. } => members.get(node),
+        Group::Members(members) | Group::Managed { members, .. } => members.get(node),
         Group::Alone | Group::Join(_) => None,
     };
     let listed = listed.and_then(|member| Some(member.api_address.rsplit_once(':')?.0.to_owned()));

@@ -7,11 +7,9 @@ use tokio::task::JoinError;
 
 const ADVICE: &str = "check that the disk is healthy and has free space, then restart the node";
 
-/// Advice for replacing a damaged node. The node must not rejoin under its old ID, because it may have lost
-/// acknowledged entries and votes.
-const REPLACE: &str = "if the other nodes of the group are running, start this one with an empty data directory under \
-    a new number with `--join`, then remove the old number with `kcctl cluster remove`; if the whole group is lost, \
-    start a new one from a backup with `--restore`";
+/// Advice for replacing a damaged node.
+const REPLACE: &str = "if a majority of the nodes is running, start this one with an empty data directory, and with \
+    `--initial-members` or `--join`; if the whole group is lost, start a new one from a backup with `--restore`";
 
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
@@ -114,7 +112,7 @@ mod tests {
         assert!(!found.is_transient(), "{found}");
         let text = found.to_string();
         assert!(text.starts_with("/data/7 is damaged: "), "{text}");
-        assert!(text.contains("under a new number with `--join`"), "{text}");
+        assert!(text.contains("with an empty data directory"), "{text}");
         let busy = sled::Error::Io(std::io::Error::other("lock"));
         assert!(DiskError::from_open_error(Path::new("/data/7"), busy).is_transient());
     }
@@ -131,7 +129,7 @@ mod tests {
             text.starts_with(&format!("an operation on {} panicked", file.display())),
             "{text}"
         );
-        assert!(text.contains("`kcctl cluster remove`"), "{text}");
+        assert!(text.contains("with an empty data directory"), "{text}");
     }
 
     #[tokio::test]

@@ -3,7 +3,6 @@
 //! Records are split into chunks, because sled stores a page larger than a quarter of a segment in a separate file,
 //! which it never syncs.
 
-mod bootstrap;
 mod error;
 #[cfg(test)]
 pub(crate) mod fixtures;

@@ -27,7 +27,7 @@ fn of_leader(group: &str, disk: &str) -> PeerRequest {
 async fn peer_disk_ids_survive_a_restart() {
     let dir = TempDir::new().unwrap();
     let (disk, peer_disks) = opened(&dir);
-    assert!(peer_disks.begin().await.unwrap());
+    assert!(peer_disks.begin(BTreeMap::new()).await.unwrap());
     peer_disks.recognize(2, "first").await.unwrap();
     let own = peer_disks.own().to_owned();
     let known = peer_disks.known();
@@ -48,20 +48,20 @@ async fn changed_disk_id_is_rejected_until_the_node_id_is_reassigned() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     peer_disks.recognize(2, "first").await.unwrap();
-    let refused = peer_disks.admit(&of_leader("", "second")).unwrap_err();
+    let refused = peer_disks.check(&of_leader("", "second")).unwrap_err();
     assert!(matches!(refused, IdentityError::Disk { node: 2 }), "{refused}");
-    peer_disks.admit(&of_leader("", "first")).unwrap();
+    peer_disks.check(&of_leader("", "first")).unwrap();
     let for_another = PeerRequest {
         target_disk: "of before".to_owned(),
         ..PeerRequest::default()
     };
-    let refused = peer_disks.admit(&for_another).unwrap_err();
+    let refused = peer_disks.check(&for_another).unwrap_err();
     assert!(matches!(refused, IdentityError::Disk { node: 1 }), "{refused}");
-    peer_disks.forget(2).await.unwrap();
+    peer_disks.replace(2, "second".to_owned()).await.unwrap();
     peer_disks.recognize(2, "second").await.unwrap();
     // The leader's information takes precedence.
     peer_disks.adopt(1, &of_leader("", "third")).await.unwrap();
-    peer_disks.admit(&of_leader("", "third")).unwrap();
+    peer_disks.check(&of_leader("", "third")).unwrap();
 }
 
 #[tokio::test]
@@ -71,9 +71,9 @@ async fn node_keeps_the_group_id_of_its_first_leader() {
     peer_disks.adopt(1, &of_leader("a", "first")).await.unwrap();
     peer_disks.adopt(1, &of_leader("b", "first")).await.unwrap();
     assert_eq!(peer_disks.known().group.as_deref(), Some("a"));
-    let refused = peer_disks.admit(&of_leader("b", "first")).unwrap_err();
+    let refused = peer_disks.check(&of_leader("b", "first")).unwrap_err();
     assert!(matches!(refused, IdentityError::Group { .. }), "{refused}");
-    assert!(!peer_disks.begin().await.unwrap());
+    assert!(!peer_disks.begin(BTreeMap::new()).await.unwrap());
 }
 
 #[tokio::test]
@@ -81,7 +81,7 @@ async fn message_without_a_group_id_is_admitted_and_keeps_the_known_one() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     peer_disks.adopt(1, &of_leader("a", "first")).await.unwrap();
-    peer_disks.admit(&of_leader("", "first")).unwrap();
+    peer_disks.check(&of_leader("", "first")).unwrap();
     peer_disks.adopt(1, &of_leader("", "first")).await.unwrap();
     let known = peer_disks.known();
     assert_eq!((known.group.as_deref(), known.disks.len()), (Some("a"), 1));
@@ -138,12 +138,8 @@ async fn cancelled_updates_are_applied_in_order_or_not_at_all() {
     }
     assert!(cancelled > 0, "no change was cancelled");
 
-    peer_disks.forget(2).await.unwrap();
-    assert_eq!(
-        peer_disks.known().disks.get(&2),
-        None,
-        "nothing is left to be done"
-    );
+    peer_disks.replace(2, "last".to_owned()).await.unwrap();
+    assert_eq!(peer_disks.known().disks[&2], "last", "nothing is left to be done");
 }
 
 #[tokio::test]

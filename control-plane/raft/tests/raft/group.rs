@@ -1,7 +1,7 @@
 //! A test group of nodes connected over an in-memory network, and basic replication tests.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -18,24 +18,30 @@ struct Node {
     config: RaftConfig,
     store: RaftStore,
     server: JoinSet<()>,
+    /// The RPCs that fail.
+    unknown: Arc<OnceLock<&'static [&'static str]>>,
 }
 
 impl Node {
-    /// Starts a node on which the `unknown` RPCs fail.
-    async fn start(config: RaftConfig, listener: Listener, unknown: &'static [&'static str]) -> Self {
+    async fn start(config: RaftConfig, listener: Listener) -> Self {
         wait_for_unlock(&config.dir);
         let mut node = Self {
             store: RaftStore::open(config.clone()).await.unwrap(),
             config,
             server: JoinSet::new(),
+            unknown: Arc::default(),
         };
-        node.serve(listener, unknown);
+        node.serve(listener);
         node
     }
 
-    fn serve(&mut self, listener: Listener, unknown: &'static [&'static str]) {
+    fn serve(&mut self, listener: Listener) {
+        let unknown = self.unknown.clone();
         let forget = move |mut request: http::Request<tonic::body::Body>| {
             if unknown
+                .get()
+                .copied()
+                .unwrap_or_default()
                 .iter()
                 .any(|message| request.uri().path().ends_with(message))
             {
@@ -85,10 +91,11 @@ impl Group {
             let (mut config, listener) = group.prepare(id);
             members.insert(NodeId(id), config.member.clone());
             adjust(&mut config);
-            let node = Node::start(config, listener, unknown(id)).await;
+            let node = Node::start(config, listener).await;
             group.nodes.insert(id, node);
         }
-        group.nodes[&1].store.form_group(members).await.unwrap();
+        group.nodes[&1].store.form_group(&members, None).await.unwrap();
+        (1..=count).for_each(|id| group.fail_rpcs(id, unknown(id)));
         group
     }
 
@@ -125,7 +132,11 @@ impl Group {
     /// Starts a node that [`Self::prepare`] returned.
     pub(crate) async fn start(&mut self, (config, listener): (RaftConfig, Listener)) {
         let id = config.node.get();
-        self.nodes.insert(id, Node::start(config, listener, &[]).await);
+        self.nodes.insert(id, Node::start(config, listener).await);
+    }
+
+    pub(crate) fn fail_rpcs(&self, id: u64, unknown: &'static [&'static str]) {
+        self.nodes[&id].unknown.set(unknown).unwrap();
     }
 
     pub(crate) async fn connect(&self, id: u64) -> Channel {
@@ -203,7 +214,7 @@ impl Group {
 
     pub(crate) fn hear_again(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
-        node.serve(self.network.listen(&node.config.member.peer_address), &[]);
+        node.serve(self.network.listen(&node.config.member.peer_address));
     }
 
     pub(crate) async fn restart(&mut self, config: RaftConfig) {

@@ -78,7 +78,7 @@ async fn node_with_a_corrupt_log_never_starts_without_acknowledged_writes() {
             Err(reason) => {
                 assert!(reason.contains("is damaged"), "damaged at {at}: {reason}");
                 assert!(reason.contains(&*copy.path().to_string_lossy()), "{reason}");
-                assert!(reason.contains("under a new number with `--join`"), "{reason}");
+                assert!(reason.contains("with an empty data directory"), "{reason}");
                 refused += 1;
             }
         }
@@ -98,7 +98,7 @@ async fn node_with_a_truncated_log_fails_to_start() {
         reason.starts_with(&format!("the log in {} is damaged", file.display())),
         "{reason}"
     );
-    assert!(reason.contains("under a new number with `--join`"), "{reason}");
+    assert!(reason.contains("with an empty data directory"), "{reason}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -18,6 +18,7 @@ mod network;
 mod restoring;
 mod single_node;
 mod slow_link;
+mod supervised;
 mod support;
 mod versions;
 mod wiped_nodes;

@@ -48,14 +48,33 @@ async fn replacement_for_a_dead_node_counts_towards_the_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unresponsive_new_member_is_not_promoted_to_voter() {
+async fn new_member_that_does_not_catch_up_is_not_promoted_to_voter() {
     let mut group = Group::of_three(|_| {}).await;
-    let (config, _never_served) = group.prepare(4);
-    let store = group.store(group.leader().await);
-    tokio::select! {
-        added = store.add_member(NodeId(4), config.member) => panic!("the call ended with {added:?}"),
-        () = wait_until("node 4 is silent", async || silent(store) == [4]) => {}
-    }
+    let leader = group.leader().await;
+    let (config, listener) = group.prepare(4);
+    let member = config.member.clone();
+
+    let silent = group
+        .store(leader)
+        .add_member(NodeId(4), member.clone())
+        .await
+        .unwrap_err();
+    assert!(
+        silent
+            .to_string()
+            .contains("node 4 does not answer at node-4:7084"),
+        "{silent}"
+    );
+    assert_eq!(group.store(leader).members().len(), 3);
+
+    group.start((config, listener)).await;
+    group.fail_rpcs(4, &["/AppendEntries"]);
+    let store = group.store(leader);
+    let behind = store.add_member(NodeId(4), member).await.unwrap_err();
+    assert!(
+        behind.to_string().contains("has not caught up within 60 s"),
+        "{behind}"
+    );
     assert_eq!(voters(store), [1, 2, 3]);
     store.remove_member(NodeId(4)).await.unwrap();
     assert_eq!(store.members().len(), 3);

@@ -71,6 +71,10 @@ impl Network {
         self.cuts.lock().unwrap().remove(address);
     }
 
+    pub(crate) fn is_cut_off(&self, address: &str) -> bool {
+        self.cut(address).is_cancelled()
+    }
+
     /// Makes new connections to `address` reach the listener of `other`, as an outdated DNS record does.
     pub(crate) fn misdirect(&self, address: &str, other: &str) {
         let mut listeners = self.listeners.lock().unwrap();
@@ -88,7 +92,8 @@ impl Network {
     }
 
     fn connect(&self, from: &str, address: &str) -> io::Result<DuplexStream> {
-        let listener = self.listeners.lock().unwrap()[address].clone();
+        let listener = self.listeners.lock().unwrap().get(address).cloned();
+        let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
         let ((client, client_link), (server, server_link)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
         if listener.try_send(Ok(server)).is_err() {
             return Err(io::ErrorKind::ConnectionRefused.into());

@@ -1,18 +1,14 @@
 //! Tests of starting a group from a saved state.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::path::Path;
 
 use tempfile::TempDir;
-use towpath_raft::{ClusterStore as _, OpenError, RaftStore, Reads as _, recover_state};
+use towpath_raft::{ClusterStore as _, OpenError, RaftConfig, RaftStore, Reads as _, recover_state};
 use towpath_state::ClusterState;
 use towpath_types::NodeId;
 
 use crate::group::Group;
-use crate::support::{config, must_put, open, put, value, wait_for_unlock, wait_until};
-
-/// A wait long enough for several elections and heartbeats.
-const SETTLED: Duration = Duration::from_secs(5);
+use crate::support::{config, must_put, open, put, value, wait_for_unlock};
 
 fn saved() -> ClusterState {
     let mut state = ClusterState::new();
@@ -22,12 +18,29 @@ fn saved() -> ClusterState {
     state
 }
 
+async fn open_for_restore(dir: &Path, backup: &str) -> Result<RaftStore, OpenError> {
+    wait_for_unlock(dir);
+    let config = RaftConfig {
+        backup: Some(backup.into()),
+        ..config(dir)
+    };
+    RaftStore::open(config).await
+}
+
+/// Restores the saved state into a single-node group, and stops the node.
+async fn restore(dir: &Path) {
+    let store = open_for_restore(dir, "first.backup").await.unwrap();
+    store
+        .start_alone(config(dir).member, Some(saved()))
+        .await
+        .unwrap();
+    store.shutdown().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn restored_node_keeps_the_state_and_accepts_writes_across_restarts() {
     let dir = TempDir::new().unwrap();
-    let config = config(dir.path());
-    let members = BTreeMap::from([(NodeId(1), config.member.clone())]);
-    RaftStore::restore(&config, &members, saved()).await.unwrap();
+    restore(dir.path()).await;
     for restart in 0..3 {
         let store = open(dir.path()).await;
         let state = store.read(Clone::clone).await.unwrap();
@@ -45,10 +58,7 @@ async fn restore_requires_an_empty_data_directory() {
     must_put(&store, "orders", "1").await;
     store.shutdown().await;
     drop(store);
-    wait_for_unlock(dir.path());
-    let config = config(dir.path());
-    let members = BTreeMap::from([(NodeId(1), config.member.clone())]);
-    let refused = RaftStore::restore(&config, &members, saved()).await.unwrap_err();
+    let refused = open_for_restore(dir.path(), "first.backup").await.unwrap_err();
     assert!(matches!(refused, OpenError::NotEmpty { .. }), "{refused}");
     let text = refused.to_string();
     assert!(
@@ -62,44 +72,39 @@ async fn restore_requires_an_empty_data_directory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn restore_is_rejected_on_a_non_member() {
+async fn later_start_ignores_the_restored_backup_but_refuses_another() {
     let dir = TempDir::new().unwrap();
-    let config = config(dir.path());
-    let others = BTreeMap::from([(NodeId(2), config.member.clone())]);
-    let refused = RaftStore::restore(&config, &others, saved()).await.unwrap_err();
-    assert!(matches!(refused, OpenError::NotAMember { .. }), "{refused}");
-}
+    restore(dir.path()).await;
+    let store = open(dir.path()).await;
+    must_put(&store, "newer", "1").await;
+    store.shutdown().await;
+    drop(store);
 
-#[tokio::test(start_paused = true)]
-async fn restore_is_allowed_only_on_the_first_member() {
-    let dir = TempDir::new().unwrap();
-    let mut config = config(dir.path());
-    config.node = NodeId(2);
-    let members = [1, 2, 3].map(|node| (NodeId(node), config.member.clone()));
-    let refused = RaftStore::restore(&config, &BTreeMap::from(members), saved()).await;
-    let refused = refused.unwrap_err();
-    assert_eq!(
-        refused.to_string(),
-        "node 2 cannot restore the backup, because node 1 is the first initial member and would form a separate group: \
-         start only node 1 with `--restore`, and the others with empty data directories"
-    );
-    // The failed restore wrote nothing, so the directory is still usable as an empty one.
-    config.node = NodeId(1);
-    let alone = BTreeMap::from([(NodeId(1), config.member.clone())]);
-    RaftStore::restore(&config, &alone, saved()).await.unwrap();
+    restore(dir.path()).await;
+    let refused = open_for_restore(dir.path(), "second.backup").await.unwrap_err();
+    assert!(matches!(refused, OpenError::NotEmpty { .. }), "{refused}");
+
+    let store = open(dir.path()).await;
+    assert_eq!(store.read(|state| state.list().len()).await, Ok(4));
+    store.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn restored_state_replicates_to_the_other_members() {
     let mut group = Group::of_none();
-    let [first, second, third] = [group.prepare(1), group.prepare(2), group.prepare(3)];
-    let members = [&first, &second, &third].map(|(config, _)| (config.node, config.member.clone()));
-    RaftStore::restore(&first.0, &members.into(), saved())
+    let nodes = [group.prepare(1), group.prepare(2), group.prepare(3)];
+    let members = nodes
+        .each_ref()
+        .map(|(config, _)| (config.node, config.member.clone()));
+    for node in nodes {
+        group.start(node).await;
+    }
+
+    group
+        .store(1)
+        .form_group(&members.into(), Some(saved()))
         .await
         .unwrap();
-    group.start(second).await;
-    group.start(third).await;
-    group.start(first).await;
     group.everywhere("c2", "1").await;
     group.put("new", "1").await;
     group.everywhere("new", "1").await;
@@ -109,44 +114,37 @@ async fn restored_state_replicates_to_the_other_members() {
     group.stop().await;
 }
 
-/// Simulates members that were started with different member lists.
 #[tokio::test(start_paused = true)]
-async fn separately_bootstrapped_groups_do_not_merge() {
+async fn node_of_another_group_is_not_added() {
     let mut group = Group::of_none();
-    let [first, second, third] = [group.prepare(1), group.prepare(2), group.prepare(3)];
-    let all = [&first, &second, &third].map(|(config, _)| (config.node, config.member.clone()));
-    let without_first = BTreeMap::from([all[1].clone(), all[2].clone()]);
-    RaftStore::restore(&second.0, &without_first, saved())
-        .await
-        .unwrap();
-    for node in [first, second, third] {
+    let nodes = [group.prepare(1), group.prepare(2)];
+    let [first, second] = nodes
+        .each_ref()
+        .map(|(config, _)| (config.node, config.member.clone()));
+    for node in nodes {
         group.start(node).await;
     }
-    // Either group may win the third node.
-    group.store(1).form_group(all.into()).await.unwrap();
-    let led_by = async |id: u64| group.store(id).metrics().borrow().is_leader();
-    wait_until("a leader", async || led_by(1).await || led_by(2).await).await;
-    let leader = if led_by(1).await { 1 } else { 2 };
-    must_put(group.store(leader), "new", "1").await;
-    tokio::time::sleep(SETTLED).await;
-    let has = |id: u64, name: &str| value(group.store(id), name).is_some();
-    assert!(!(led_by(1).await && led_by(2).await), "both lead");
-    assert_eq!(
-        (has(1, "c0"), has(2, "c0")),
-        (false, true),
-        "neither has become the other"
+    group.store(1).start_alone(first.1, None).await.unwrap();
+    group
+        .store(2)
+        .start_alone(second.1.clone(), Some(saved()))
+        .await
+        .unwrap();
+
+    let refused = group.store(1).add_member(NodeId(2), second.1).await.unwrap_err();
+    assert!(
+        refused.to_string().contains("data directory of another cluster"),
+        "{refused}"
     );
-    assert_eq!((has(1, "new"), has(2, "new")), (leader == 1, leader == 2));
-    assert_eq!((has(3, "c0"), has(3, "new")), (leader == 2, true));
+    assert_eq!(group.store(1).members().len(), 1);
+    assert_eq!(value(group.store(2), "c0").as_deref(), Some("1"));
     group.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_state_is_recovered_from_the_snapshot_and_the_log_after_it() {
     let dir = TempDir::new().unwrap();
-    let config = config(dir.path());
-    let members = BTreeMap::from([(NodeId(1), config.member.clone())]);
-    RaftStore::restore(&config, &members, saved()).await.unwrap();
+    restore(dir.path()).await;
     let store = open(dir.path()).await;
     // Write more than a single log read returns.
     for number in 0..8 {

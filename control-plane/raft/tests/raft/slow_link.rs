@@ -30,7 +30,11 @@ async fn an_entry_that_takes_several_heartbeats_to_send_is_committed() {
     let mut group = Group::on(Network::with_delay_per_byte(DELAY_PER_BYTE));
     let first = start_node(&mut group, 1).await;
     let second = start_node(&mut group, 2).await;
-    group.store(1).form_group([first, second].into()).await.unwrap();
+    group
+        .store(1)
+        .form_group(&[first, second].into(), None)
+        .await
+        .unwrap();
     let store = group.store(group.leader().await);
     let text = "x".repeat(VALUE_BYTES);
     let began = Instant::now();
@@ -46,7 +50,7 @@ async fn an_entry_that_takes_several_heartbeats_to_send_is_committed() {
 async fn a_new_member_catches_up_over_a_slow_link() {
     let mut group = Group::on(Network::with_delay_per_byte(DELAY_PER_BYTE));
     let first = start_node(&mut group, 1).await;
-    group.store(1).form_group([first].into()).await.unwrap();
+    group.store(1).form_group(&[first].into(), None).await.unwrap();
     let text = "x".repeat(VALUE_BYTES);
     // The leader first sends the end of its log, which the empty node rejects, and then the start. Both are slow.
     group.put("first", &text).await;

@@ -78,3 +78,8 @@ pub(crate) async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> bool)
         tokio::time::sleep(POLL).await;
     }
 }
+
+/// Reads a number from the environment.
+pub(crate) fn setting(name: &str, default: u64) -> u64 {
+    std::env::var_os(name).map_or(default, |text| text.to_str().unwrap().parse().expect(name))
+}

@@ -1,13 +1,14 @@
-//! Tests that a node with a lost data directory cannot rejoin under its old ID, and that no acknowledged write is lost.
+//! Tests that a node with a lost data directory counts again only after a leader has replaced it, and that no acknowledged write is lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use towpath_raft::{ClusterStore as _, Member, OpenError, RaftConfig, RaftStore, StoreError};
+use towpath_raft::{ClusterStore as _, Member, OpenError, RaftConfig, RaftStore};
 use towpath_types::NodeId;
 
 use crate::group::Group;
+use crate::network::Network;
 use crate::support::{must_put, value, wait_until};
 
 /// A wait several times as long as an election or a catch-up takes.
@@ -24,17 +25,6 @@ async fn emptied(group: &mut Group, id: u64) -> (RaftConfig, TempDir) {
 fn members(store: &RaftStore) -> BTreeMap<NodeId, Member> {
     let listed = store.members().into_iter();
     listed.map(|known| (known.node, known.member)).collect()
-}
-
-fn assert_told(text: &str, node: u64) {
-    assert!(
-        text.contains(&format!(
-            "the data directory of node {node} is not the one that the group knows"
-        )),
-        "{text}"
-    );
-    assert!(text.contains("under a new number with `--join`"), "{text}");
-    assert!(text.contains(&format!("`kcctl cluster remove {node}`")), "{text}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -73,35 +63,56 @@ async fn acknowledged_write_survives_a_wiped_follower_and_a_leader_crash() {
     group.stop().await;
 }
 
-/// No surviving node has ever seen the wiped node's old disk ID.
+/// The start of the log names nodes 2 and 3 as voters, and they are a majority of that group.
 #[tokio::test(start_paused = true)]
-async fn wiped_node_does_not_vote_for_a_lagging_candidate() {
-    let mut group = Group::of_none();
+async fn nodes_that_are_catching_up_do_not_elect_each_other() {
+    let mut group = Group::on(Network::with_delay_per_byte(Duration::from_nanos(500)));
     let nodes = [group.prepare(1), group.prepare(2), group.prepare(3)];
-    let members = nodes
-        .each_ref()
-        .map(|(config, _)| (config.node, config.member.clone()));
-    let [first, second, third] = nodes;
-    group.start(first).await;
-    group.start(third).await;
-    group.store(1).form_group(members.into()).await.unwrap();
-    group.put("orders", "1").await;
-    group.everywhere("orders", "1").await;
-    let behind = group.take(3).await;
-    group.start(second).await;
-    group.put("orders", "2").await;
-    group.everywhere("orders", "2").await;
-    let (config, _dir) = emptied(&mut group, 2).await;
-    let term = group.store(1).metrics().borrow().term;
-    group.kill(1).await;
-    group.restart(config).await;
-    group.restart(behind).await;
-    tokio::time::sleep(LONG).await;
-    let metrics = group.store(3).metrics().borrow().clone();
-    assert!(
-        !metrics.is_leader() && metrics.term == term,
-        "elected without what is acknowledged: {metrics:?}"
+    let all = BTreeMap::from(
+        nodes
+            .each_ref()
+            .map(|(config, _)| (config.node, config.member.clone())),
     );
+    for node in nodes {
+        group.start(node).await;
+    }
+    group.store(1).form_group(&all, None).await.unwrap();
+    assert_eq!(group.leader().await, 1);
+    for number in 0..12 {
+        must_put(group.store(1), "large", &number.to_string().repeat(100_000)).await;
+    }
+
+    let mut dirs = Vec::new();
+    for id in [2, 3] {
+        group.store(1).remove_member(NodeId(id)).await.unwrap();
+        let (config, dir) = emptied(&mut group, id).await;
+        dirs.push(dir);
+        group.restart(config).await;
+    }
+    must_put(group.store(1), "orders", "1").await;
+
+    let add = |id| group.store(1).add_member(NodeId(id), all[&NodeId(id)].clone());
+    let has_the_start = |id| group.store(id).members().len() == 3;
+    tokio::select! {
+        added = futures::future::join(add(2), add(3)) => panic!("the link is too fast: {added:?}"),
+        () = wait_until("the start of the log", async || has_the_start(2) && has_the_start(3)) => {}
+    }
+    group.kill(1).await;
+
+    tokio::time::sleep(LONG).await;
+    for id in [2, 3] {
+        let voters = group
+            .store(id)
+            .members()
+            .into_iter()
+            .filter(|member| member.has_vote);
+        assert_eq!(voters.count(), 3, "node {id} has only the start of the log");
+        assert_eq!(
+            group.store(id).metrics().borrow().term,
+            1,
+            "there was an election"
+        );
+    }
     group.stop().await;
 }
 
@@ -146,87 +157,55 @@ async fn leader_keeps_serving_without_replicating_to_a_wiped_node() {
     must_put(group.store(leader), "orders", "last").await;
     let metrics = group.store(wiped).metrics().borrow().clone();
     assert_eq!(metrics.last_log_index, None, "{metrics:?}");
-    assert_told(
-        &group.store(wiped).check_replication().unwrap_err().to_string(),
-        wiped,
-    );
+    let reason = group.store(wiped).check_replication().unwrap_err().to_string();
+    assert!(reason.contains("is not the one that the group knows"), "{reason}");
     assert!(group.store(leader).metrics().borrow().is_leader());
     group.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn wiped_node_fails_at_startup_with_a_recovery_hint() {
+async fn wiped_nodes_form_no_second_group_while_another_node_has_state_or_is_down() {
     let mut group = Group::of_three(|_| {}).await;
-    let leader = group.leader().await;
-    must_put(group.store(leader), "orders", "1").await;
+    group.put("orders", "1").await;
     group.everywhere("orders", "1").await;
-    // Wipe the node that formed the group. It must not form a second one.
-    let known = members(group.store(leader));
-    let (config, _dir) = emptied(&mut group, 1).await;
-    group.leader().await;
-    let store = RaftStore::open(config).await.unwrap();
-    let refused = store.form_group(known.clone()).await.unwrap_err();
-    assert!(matches!(refused, OpenError::Replaced { .. }), "{refused}");
-    assert_told(&refused.to_string(), 1);
-    assert!(!store.is_in_group().await.unwrap());
-    store.shutdown().await;
+    let known = members(group.store(3));
+    let (first, _first_dir) = emptied(&mut group, 1).await;
+    let (second, _second_dir) = emptied(&mut group, 2).await;
+    group.restart(first).await;
+    group.restart(second).await;
+
+    let with_state = group.store(1).form_group(&known, None).await;
+    group.kill(3).await;
+    let while_down = group.store(1).form_group(&known, None).await;
+
+    for refused in [with_state, while_down] {
+        assert!(matches!(refused, Err(OpenError::NotAllEmpty)), "{refused:?}");
+    }
+    assert!(group.store(1).is_empty());
     group.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn wiped_node_can_rejoin_only_under_a_new_id() {
-    let mut group = Group::of_three(|_| {}).await;
-    let leader = group.leader().await;
-    must_put(group.store(leader), "orders", "1").await;
+async fn node_that_missed_a_replacement_follows_the_replaced_node() {
+    let mut group = Group::with_size(5, |_| {}).await;
+    assert_eq!(group.leader().await, 1);
+    group.put("orders", "1").await;
     group.everywhere("orders", "1").await;
-    let wiped = group.others(leader)[0];
-    let (mut config, _dir) = emptied(&mut group, wiped).await;
-    let member = config.member.clone();
-    let unreachable = group
-        .store(leader)
-        .add_member(NodeId(wiped), member.clone())
-        .await;
-    assert!(matches!(unreachable, Err(StoreError::Membership { .. })));
-    group.restart(config).await;
-    let refused = group
-        .store(leader)
-        .add_member(NodeId(wiped), member)
-        .await
-        .unwrap_err();
-    assert!(matches!(refused, StoreError::Membership { .. }), "{refused}");
-    assert_told(&refused.to_string(), wiped);
+    let lagging = group.take(2).await;
 
-    (config, _) = emptied(&mut group, wiped).await;
-    let dir = TempDir::new().unwrap();
-    config.dir = dir.path().to_owned();
-    config.node = NodeId(4);
+    let (config, _dir) = emptied(&mut group, 5).await;
     let member = config.member.clone();
     group.restart(config).await;
-    let store = group.store(leader);
-    store.add_member(NodeId(4), member).await.unwrap();
-    store.remove_member(NodeId(wiped)).await.unwrap();
+    group.store(1).add_member(NodeId(5), member).await.unwrap();
     group.put("orders", "2").await;
     group.everywhere("orders", "2").await;
-    group.stop().await;
-}
 
-#[tokio::test(start_paused = true)]
-async fn initial_member_that_starts_late_joins_the_group() {
-    let mut group = Group::of_none();
-    let nodes = [group.prepare(1), group.prepare(2), group.prepare(3)];
-    let members = nodes
-        .each_ref()
-        .map(|(config, _)| (config.node, config.member.clone()));
-    let [first, second, late] = nodes;
-    group.start(first).await;
-    group.start(second).await;
-    group.store(1).form_group(members.into()).await.unwrap();
-    let leader = group.leader().await;
-    for number in 0..10 {
-        must_put(group.store(leader), "orders", &number.to_string()).await;
-    }
-    must_put(group.store(leader), "orders", "1").await;
-    group.start(late).await;
-    group.everywhere("orders", "1").await;
+    // The successor is the follower with the highest ID.
+    group.store(1).hand_over().await;
+    group.kill(1).await;
+    assert_eq!(group.leader().await, 5);
+
+    group.restart(lagging).await;
+    group.everywhere("orders", "2").await;
     group.stop().await;
 }

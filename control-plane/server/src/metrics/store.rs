@@ -182,6 +182,10 @@ impl ClusterStore for MeteredStore {
         self.store.remove_member(node).await
     }
 
+    async fn wait_until_spare(&self) {
+        self.store.wait_until_spare().await;
+    }
+
     async fn hand_over(&self) {
         self.store.hand_over().await;
     }

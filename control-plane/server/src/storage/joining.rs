@@ -1,86 +1,111 @@
-//! Joins an existing group. One task retries until the node is a member or is stopped.
+//! The task that keeps a node a member of its group. It supplies what the store needs for that: requests to the leader,
+//! the backup, and the supervisor's member list.
 
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
-use towpath_raft::Member;
-use towpath_transport::Dialer;
-use towpath_types::{Chain, NodeId};
+use towpath_raft::{Contacts, JoinSupport, RaftConfig, RaftStore};
+use towpath_state::ClusterState;
+use towpath_types::Chain;
 use towpath_wire::v1;
 use towpath_wire::v1::members_client::MembersClient;
 
-/// Delay between attempts. Attempts are unlimited, because the group may start hours later.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+use super::restoring;
+use crate::config::read_members;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Ping interval and timeout. A request takes as long as the node needs to catch up, so it has no deadline.
+const KEEPALIVE: Duration = Duration::from_secs(2);
+const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Joining {
-    pub(super) via: String,
-    pub(super) node: NodeId,
-    pub(super) member: Member,
-    pub(super) dialer: Dialer,
+    pub(super) store: Arc<RaftStore>,
+    pub(super) config: RaftConfig,
+    pub(super) contacts: Contacts,
+    pub(super) members_file: Option<PathBuf>,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum JoinError {
-    #[error("the node at {via} cannot be reached")]
-    Connect {
-        via: String,
-        source: tonic::transport::Error,
-    },
-    #[error("the node at {via} refused: {}", reason(.status))]
-    Refused { via: String, status: Box<tonic::Status> },
+impl Joining {
+    pub(crate) async fn run(self, stop: CancellationToken) {
+        let tasks = futures::future::join(self.store.join(&self.contacts, &self), self.follow_members_file());
+        stop.run_until_cancelled(tasks).await;
+    }
+
+    async fn follow_members_file(&self) {
+        let Some(file) = &self.members_file else { return };
+        let mut is_usable = true;
+        loop {
+            tokio::time::sleep(REREAD_INTERVAL).await;
+            let path = file.clone();
+            let Ok(read) = tokio::task::spawn_blocking(move || read_members(&path)).await else {
+                return;
+            };
+
+            let was_usable = std::mem::replace(&mut is_usable, read.is_ok());
+            match read {
+                Ok(members) => self.store.set_member_list(members),
+                Err(error) if was_usable => tracing::warn!(
+                    file = %file.display(),
+                    error = %Chain(&error),
+                    "the members file cannot be used; keeping its last content"
+                ),
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl JoinSupport for Joining {
+    async fn request_membership(&self, via: &str) -> Result<(), String> {
+        let RaftConfig {
+            node, member, dialer, ..
+        } = &self.config;
+        let connect = async {
+            let endpoint = dialer
+                .endpoint(via)?
+                .connect_timeout(CONNECT_TIMEOUT)
+                .http2_keep_alive_interval(KEEPALIVE)
+                .keep_alive_timeout(KEEPALIVE);
+            dialer.connect(&endpoint).await
+        };
+        let channel = connect.await;
+        let channel =
+            channel.map_err(|error| format!("the node at {via} cannot be reached: {}", Chain(&error)))?;
+
+        let request = v1::AddMemberRequest {
+            node: node.get(),
+            peer_address: member.peer_address.clone(),
+            api_address: member.api_address.clone(),
+        };
+        let added = MembersClient::new(channel).add(request).await;
+        added.map_err(|status| format!("the node at {via} refused: {}", reason(&status)))?;
+
+        if let Some(backup) = &self.config.backup {
+            tracing::warn!(
+                backup = %backup.display(),
+                "the backup is not restored, because other nodes have state; to restore it, empty every node's data \
+                 directory"
+            );
+        }
+        Ok(())
+    }
+
+    async fn initial_state(&self) -> Result<Option<ClusterState>, String> {
+        let Some(backup) = &self.config.backup else {
+            return Ok(None);
+        };
+        let state = restoring::read(backup).await;
+        state.map(Some).map_err(|error| Chain(&error).to_string())
+    }
 }
 
 /// Returns the reason for a failed call. Prefers the error's causes, because a rejected certificate appears only there.
 fn reason(status: &tonic::Status) -> String {
     std::error::Error::source(status)
         .map_or_else(|| status.message().to_owned(), |cause| Chain(cause).to_string())
-}
-
-impl Joining {
-    /// Joins the group, then waits until the node stops, because a background task that exits counts as a failure.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut said = String::new();
-        while !stop.is_cancelled() {
-            let asked = tokio::select! { asked = self.ask() => asked, () = stop.cancelled() => break };
-            match asked {
-                Ok(()) => {
-                    tracing::info!(node = %self.node, via = self.via, "this node is a member of the group");
-                    stop.cancelled().await;
-                }
-                Err(error) => {
-                    // Log an error only when it changes, not on every attempt.
-                    let text = Chain(&error).to_string();
-                    if text != said {
-                        tracing::warn!(node = %self.node, error = text, "could not join the group yet; retrying");
-                        said = text;
-                    }
-                    tokio::select! { () = tokio::time::sleep(RETRY_DELAY) => {}, () = stop.cancelled() => break }
-                }
-            }
-        }
-    }
-
-    async fn ask(&self) -> Result<(), JoinError> {
-        let via = || self.via.clone();
-        let connect = async {
-            let endpoint = self.dialer.endpoint(&self.via)?.connect_timeout(CONNECT_TIMEOUT);
-            self.dialer.connect(&endpoint).await
-        };
-        let channel = connect
-            .await
-            .map_err(|source| JoinError::Connect { via: via(), source })?;
-        let request = v1::AddMemberRequest {
-            node: self.node.get(),
-            peer_address: self.member.peer_address.clone(),
-            api_address: self.member.api_address.clone(),
-        };
-        let added = MembersClient::new(channel).add(request).await;
-        added.map_err(|status| JoinError::Refused {
-            via: via(),
-            status: Box::new(status),
-        })?;
-        Ok(())
-    }
 }

@@ -1,20 +1,14 @@
-//! Starts a new group from the state in a backup file.
+//! Reads the backup from which a new group starts.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
-use towpath_raft::{Member, OpenError, RaftConfig, RaftStore};
+use towpath_raft::{RaftConfig, RaftStore};
 use towpath_state::ClusterState;
-use towpath_types::NodeId;
 
-use crate::startup::{RestoreError, StartError};
+use crate::startup::RestoreError;
 
-/// Restores the backup. Writes nothing until the whole file has been validated.
-pub(super) async fn restore(
-    backup: &Path,
-    config: &RaftConfig,
-    members: &BTreeMap<NodeId, Member>,
-) -> Result<(), StartError> {
+/// Validates the whole file, and returns the new group's state.
+pub(super) async fn read(backup: &Path) -> Result<ClusterState, RestoreError> {
     let file = tokio::fs::read(backup)
         .await
         .map_err(|source| RestoreError::Read {
@@ -29,11 +23,15 @@ pub(super) async fn restore(
 
     let connectors = state.list().len();
     let revision = state.revision();
-    let restored = RaftStore::restore(config, members, state).await;
-    restored.map_err(|source: OpenError| StartError::Store {
-        data_dir: config.dir.clone(),
-        source: Box::new(source),
-    })?;
     tracing::info!(backup = %backup.display(), connectors, %revision, "starting a new group from a backup");
-    Ok(())
+    Ok(state)
+}
+
+pub(super) fn log_if_ignored(store: &RaftStore, config: &RaftConfig) {
+    if let Some(backup) = config.backup.as_ref().filter(|_| !store.is_empty()) {
+        tracing::info!(
+            backup = %backup.display(),
+            "the backup is not restored, because this node has state; to restore it, empty every node's data directory"
+        );
+    }
 }

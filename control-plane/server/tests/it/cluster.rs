@@ -52,6 +52,7 @@ impl Cluster {
             peer_address: ANY_PORT.to_owned(),
             advertised_host: None,
             group: Group::Alone,
+            restore: None,
         };
         Self::start(storage, lease).await
     }

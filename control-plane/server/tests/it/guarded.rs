@@ -142,6 +142,7 @@ impl Guarded {
                 peer_address: peer.to_string(),
                 advertised_host: None,
                 group: Group::Alone,
+                restore: None,
             },
             lease: LONG_LEASE,
             placement: PlacementSettings {

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
 use towpath_raft::Member;
-use towpath_server::{Chain, Config, ControlPlane, Group, RunError, Storage};
+use towpath_server::{Config, ControlPlane, Group, RunError, Storage};
 use towpath_testkit::{free_port, wait_until};
 use towpath_types::NodeId;
 use towpath_wire::v1;
@@ -38,7 +38,6 @@ struct Node {
 
 struct Trio {
     nodes: Vec<Node>,
-    members: BTreeMap<NodeId, Member>,
     _folder: TempDir,
 }
 
@@ -69,6 +68,7 @@ impl Trio {
                     peer_address: format!("127.0.0.1:{peer}"),
                     advertised_host: None,
                     group: Group::Members(members.clone()),
+                    restore: None,
                 },
                 lease: LONG_LEASE,
                 election_timeout: LONG_ELECTION_TIMEOUT,
@@ -89,7 +89,6 @@ impl Trio {
         nodes.reverse();
         let trio = Self {
             nodes,
-            members,
             _folder: folder,
         };
         wait_until("the leader to lead", DEADLINE, || trio.is_led(LEADER))
@@ -153,49 +152,6 @@ impl Trio {
             node.task.join_next().await.unwrap().unwrap().unwrap();
         }
     }
-}
-
-/// The wiped node listens on new ports, because the original still holds its old ones. It can reach the other members,
-/// although they cannot reach it.
-#[tokio::test(flavor = "multi_thread")]
-async fn wiped_node_cannot_start_under_its_old_id() {
-    let trio = Trio::start().await;
-    // The group knows a node's disk only after that node has responded to the leader.
-    for node in 1..3 {
-        wait_until("the node to follow", DEADLINE, || trio.is_led(node))
-            .await
-            .unwrap();
-    }
-    for number in 2..=3 {
-        let empty = tempfile::tempdir().unwrap();
-        let config = Config {
-            rest_address: "127.0.0.1:0".to_owned(),
-            grpc_address: "127.0.0.1:0".to_owned(),
-            storage: Storage::Disk {
-                data_dir: empty.path().to_owned(),
-                node: NodeId(number),
-                peer_address: "127.0.0.1:0".to_owned(),
-                advertised_host: None,
-                group: Group::Members(trio.members.clone()),
-            },
-            lease: LONG_LEASE,
-            election_timeout: LONG_ELECTION_TIMEOUT,
-            ..Config::in_memory()
-        };
-        let refused = ControlPlane::start(config, CancellationToken::new()).await;
-        let reason = Chain(&refused.unwrap_err()).to_string();
-        assert!(
-            reason.contains(&format!(
-                "the data directory of node {number} is not the one that the group knows"
-            )),
-            "{reason}"
-        );
-        assert!(
-            reason.contains(&format!("`kcctl cluster remove {number}`")),
-            "{reason}"
-        );
-    }
-    trio.stop().await;
 }
 
 /// Starts a server that accepts connections and closes them at once, as the port of a process that has just died may

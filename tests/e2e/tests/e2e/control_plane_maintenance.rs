@@ -304,9 +304,27 @@ async fn backup_restores_a_cluster_that_lost_every_data_directory() {
     arrivals.wait_for_more(SOME).await;
     arrivals.expect_at_least_once(numbers.stop().await).await;
 
-    // A restore is refused now that the data directory is in use.
+    // The setting can stay: it rolls nothing back after a restart, or after the node has lost its data.
+    rest.call(Method::DELETE, "/connectors/idle", None).await;
+    let names = rest.get("/connectors").await;
+    for loses_its_data in [false, true] {
+        group.nodes[0].process.terminate(READY).await.unwrap();
+        if loses_its_data {
+            std::fs::remove_dir_all(group.data(0)).unwrap();
+        }
+        group.restart_with(0, &[format!("--restore={backup}")]);
+        group.wait_ready().await;
+
+        let is_ready = || async { rest.call(Method::GET, "/ready", None).await.0 == StatusCode::OK };
+        wait_until("the node to be a member", TIMEOUT, is_ready)
+            .await
+            .unwrap();
+        assert_eq!(rest.get("/connectors").await, names);
+    }
+
+    // Another backup is refused, because the data directory is in use.
     group.nodes[0].process.terminate(READY).await.unwrap();
-    group.restart_with(0, &[format!("--restore={backup}")]);
+    group.restart_with(0, &[format!("--restore={backup}.newer")]);
     let ended = group.nodes[0].process.wait(READY).await.unwrap();
     assert_eq!(ended.code(), Some(1), "{ended}");
     let log = group.nodes[0].log();

@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use towpath_raft::{OpenError, recover_state};
 
 use super::{check, lost, run, writer};
+use crate::support::setting;
 
 const FAULTS_PER_SEED: u64 = 10;
 const SIGKILL: i32 = 9;
@@ -85,10 +86,6 @@ fn build_library(dir: &Path) -> PathBuf {
     compile.args(["-shared", "-fPIC", "-o"]).args([&library, &source]);
     assert!(compile.arg("-ldl").status().unwrap().success());
     library
-}
-
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var_os(name).map_or(default, |text| text.to_str().unwrap().parse().expect(name))
 }
 
 /// Opening a directory repairs it, so the checks use a copy, and the next fault meets what the last one left.
