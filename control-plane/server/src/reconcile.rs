@@ -6,14 +6,15 @@
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::{ClusterStore, Reads as _, StoreError, StoreMetrics};
-use towpath_state::{ApplyError, Change, LiveWorkers, RemovalReason};
-use towpath_types::{Chain, Revision};
+use towpath_state::{ApplyError, Change, ClusterState, CrashTimers, LiveWorkers, RemovalReason};
+use towpath_types::{Chain, Protocol, Revision, WorkerId};
 
 use crate::clock::{automatic_origin, sleep_until};
 use crate::sessions::Directory;
@@ -23,6 +24,8 @@ use crate::upgrade;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// If the loop wakes later than planned by this much, the process was suspended or the machine is overloaded.
 const STALL_THRESHOLD: Duration = Duration::from_secs(1);
+/// The crash timers advance at most this often, because they visit every connector.
+const CRASH_TIMER_INTERVAL: Duration = Duration::from_millis(250);
 /// Delay after a failed write, so that an unhealthy store is not retried in a tight loop.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 
@@ -39,6 +42,8 @@ pub(crate) struct Reconciler {
     is_leader: bool,
     /// The inputs of the last plan. Most changes, especially offset commits, do not affect them.
     planned: Option<(Revision, LiveWorkers)>,
+    crash_timers: CrashTimers,
+    crash_timers_advanced: Instant,
 }
 
 impl Reconciler {
@@ -52,6 +57,8 @@ impl Reconciler {
             own_term: None,
             is_leader: false,
             planned: None,
+            crash_timers: CrashTimers::default(),
+            crash_timers_advanced: Instant::now(),
         };
         // Check leadership now, so that a node that is already the leader accepts workers immediately.
         reconciler.notice_leadership();
@@ -172,7 +179,7 @@ impl Reconciler {
             tracing::warn!(worker = %from.worker, session = %from.session, "the worker is lost: reassigning its units");
             let change = Change::RemoveWorker {
                 from: from.clone(),
-                reason: RemovalReason::LeaseExpired,
+                reason: self.removal_reason(&from.worker),
             };
             match self.store.propose_from(change, automatic_origin()).await? {
                 // The worker has registered again in the meantime.
@@ -183,12 +190,45 @@ impl Reconciler {
 
         upgrade::finish(&*self.store, &self.directory).await?;
 
+        for change in self.advance_crash_timers() {
+            let _never_rejected = self.store.propose(change).await?;
+        }
+
         for change in self.plan() {
             if let Err(refusal) = self.store.propose(change).await? {
                 tracing::debug!(reason = %refusal, "a planned change was rejected; replanning");
             }
         }
         Ok(())
+    }
+
+    fn removal_reason(&self, worker: &WorkerId) -> RemovalReason {
+        let is_upgraded = self.store.read_local(ClusterState::protocol) >= Protocol::CURRENT;
+        if is_upgraded && self.directory.has_disconnected(worker) {
+            RemovalReason::Crashed
+        } else {
+            RemovalReason::LeaseExpired
+        }
+    }
+
+    fn advance_crash_timers(&mut self) -> Vec<Change> {
+        let elapsed = self.crash_timers_advanced.elapsed();
+        if elapsed < CRASH_TIMER_INTERVAL {
+            return Vec::new();
+        }
+        self.crash_timers_advanced = Instant::now();
+
+        let elapsed = if self.directory.lacks_kafka.load(Ordering::Relaxed) {
+            // This process runs only ordered copies, which must resume soon after any number of kills.
+            Duration::MAX
+        } else {
+            // A longer gap is a time in which this node did not act as the leader.
+            elapsed.min(INTERVAL + STALL_THRESHOLD)
+        };
+        self.store.read_local(|state| {
+            let live = self.directory.plannable_workers(state);
+            self.crash_timers.advance(state, &live, elapsed)
+        })
     }
 
     fn plan(&mut self) -> Vec<Change> {

@@ -59,6 +59,12 @@ pub enum Change {
         from: Reporter,
         reason: RemovalReason,
     },
+    /// Retries those of the connectors that are withheld, and forgets the worker crashes of the others.
+    ExpireCrashes {
+        connectors: Vec<ConnectorName>,
+        /// The revision that the proposer saw. A connector whose run or wait began later is skipped.
+        as_of: Revision,
+    },
     /// Starts or stops draining a worker. A draining worker gets no new units, and its current ones are moved
     /// gradually. Draining lasts until the worker is undrained or its process exits.
     SetDraining {
@@ -203,6 +209,7 @@ impl Change {
             Self::RestartUnits { .. }
             | Self::RegisterWorker(_)
             | Self::RemoveWorker { .. }
+            | Self::ExpireCrashes { .. }
             | Self::SetDraining { .. }
             | Self::AssignUnits { .. }
             | Self::UnassignUnits { .. }
@@ -237,6 +244,7 @@ impl Change {
             | Self::RestartUnits { .. }
             | Self::RegisterWorker(_)
             | Self::RemoveWorker { .. }
+            | Self::ExpireCrashes { .. }
             | Self::SetDraining { .. }
             | Self::AssignUnits { .. }
             | Self::UnassignUnits { .. }
@@ -380,6 +388,9 @@ pub struct HeldUnit {
 #[serde(rename_all = "snake_case")]
 pub enum RemovalReason {
     LeaseExpired,
+    /// The worker's connection ended and it did not return, so its process has probably died. A worker whose machine
+    /// or network fails falls silent instead. Needs protocol 2.
+    Crashed,
     /// The worker shut down gracefully.
     Left,
 }

@@ -38,6 +38,7 @@ mod apply;
 mod autoscale;
 mod backup;
 mod change;
+mod crashes;
 mod events;
 mod history;
 mod identity;
@@ -69,6 +70,7 @@ pub use change::{
     Assignment, Change, Expect, HeldUnit, OffsetChange, OffsetCommit, Registration, RemovalReason, Replaces,
     Reporter, RestartFilter, RestartScope, Revocation, TargetUpdate, TaskTopics, UnitReport,
 };
+pub use crashes::{CRASH_WINDOW, CrashTimers};
 pub use events::{
     Caller, Difference, Event, EventKind, KeyChange, MAX_EVENT_BYTES, MAX_EVENTS_PER_CONNECTOR, Notice,
     Origin, Repeated,

@@ -11,6 +11,7 @@ use towpath_types::{
     SessionId, TargetState, UnitState, UnknownWord, WorkerId,
 };
 
+use crate::crashes::Crashes;
 use crate::history::History;
 use crate::predecessors::Predecessor;
 use crate::{Caller, Losses, Notes, Runs};
@@ -71,6 +72,8 @@ pub struct Connector {
     /// What a CDC source remembers about earlier records in its topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) predecessor: Option<Arc<Predecessor>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) crashes: Option<Crashes>,
 }
 
 /// A backfill request for which the connector has been stopped. The leader stores the request in the source offset and
@@ -174,6 +177,9 @@ pub struct Unit {
     /// Why the planner has moved the unit to `headed_for` or to its holder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) move_reason: Option<Arc<str>>,
+    /// Whether the unit gets no worker, because workers have crashed under its connector.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_withheld: bool,
 }
 
 /// A user's choice of a worker for a unit. The unit runs elsewhere only while that worker cannot take it.
@@ -193,6 +199,7 @@ impl Unit {
             status: None,
             pin: None,
             move_reason: None,
+            is_withheld: false,
         }
     }
 

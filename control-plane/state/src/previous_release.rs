@@ -113,6 +113,7 @@ fn command(mut change: Change, stored: &mut StoredOrigin) -> Command {
         Change::RestartUnits { .. }
         | Change::RegisterWorker(_)
         | Change::RemoveWorker { .. }
+        | Change::ExpireCrashes { .. }
         | Change::SetDraining { .. }
         | Change::AssignUnits { .. }
         | Change::UnassignUnits { .. }

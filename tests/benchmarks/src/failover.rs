@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use tempfile::TempDir;
+use towpath_state::CRASH_WINDOW;
 use towpath_testkit::{Service, Services};
 
 use self::figures::Figures;
@@ -128,7 +129,11 @@ async fn measure_towpath(args: &Args, figures: &mut Figures) -> Outcome<()> {
     for &case in &args.cases {
         for trial in 1..=args.trials {
             let line = match case {
-                Case::WorkerKill => workers::kill(&mut towpath, &flow, trial, figures).await?,
+                Case::WorkerKill => {
+                    // Keep the trials independent, because crashes in quick succession delay their connectors.
+                    tokio::time::sleep(CRASH_WINDOW + Duration::from_secs(2)).await;
+                    workers::kill(&mut towpath, &flow, trial, figures).await?
+                }
                 Case::WorkerStop => workers::stop(&mut towpath, &flow, trial, figures).await?,
                 Case::LeaderKill => nodes::kill_leader(&mut towpath, &flow, trial, figures).await?,
                 Case::FollowerKill => nodes::kill_follower(&mut towpath, trial, figures).await?,

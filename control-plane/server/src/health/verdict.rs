@@ -127,7 +127,7 @@ impl Evidence<'_> {
     fn unit_reasons(&self, unit: &UnitEvidence<'_>, is_task: bool) -> Vec<HealthReason> {
         let Some(holder) = &unit.unit.holder else {
             return self
-                .unassigned()
+                .unassigned(unit)
                 .into_iter()
                 .chain(self.failed(unit, is_task))
                 .collect();
@@ -166,20 +166,24 @@ impl Evidence<'_> {
     /// Whether the unit may have reasons that the leader does not know yet.
     fn awaits_report(&self, unit: &UnitEvidence<'_>, known: &[HealthReason]) -> bool {
         if unit.unit.holder.is_none() {
-            return self.placement_error.is_none();
+            return self.placement_error.is_none() && !self.connector.is_withheld();
         }
         let is_starting = matches!(unit.state(), UnitState::Unassigned | UnitState::Restarting);
         unit.observed.findings.is_none() || (is_starting && !has_problem(known))
     }
 
-    fn unassigned(&self) -> Option<HealthReason> {
+    fn unassigned(&self, unit: &UnitEvidence<'_>) -> Option<HealthReason> {
         let severity = if self.should_run() {
             Severity::Failing
         } else {
             Severity::Notice
         };
-        let error = self.placement_error.as_ref()?;
-        Some(reason(UNASSIGNED, severity, error.to_string(), ""))
+        let message = match &self.placement_error {
+            Some(error) => error.to_string(),
+            None if self.connector.is_withheld() && !unit.unit.is_failed() => unit.trace()?.to_owned(),
+            None => return None,
+        };
+        Some(reason(UNASSIGNED, severity, message, ""))
     }
 
     fn failed(&self, unit: &UnitEvidence<'_>, is_task: bool) -> Option<HealthReason> {

@@ -50,7 +50,7 @@ impl MeteredStore {
         match change {
             Change::RemoveWorker {
                 from,
-                reason: RemovalReason::LeaseExpired,
+                reason: RemovalReason::LeaseExpired | RemovalReason::Crashed,
             } => {
                 let units = self.store.read_local(|state| state.units_of(&from.worker).len());
                 Effect::LostWorker(u64::try_from(units).unwrap_or(u64::MAX))

@@ -220,6 +220,16 @@ impl Directory {
         true
     }
 
+    /// Whether a worker has closed its connection, or has had none with this leader. The OS closes the connections of
+    /// a process that dies, but a failed machine or network leaves them open.
+    pub(crate) fn has_disconnected(&self, worker: &WorkerId) -> bool {
+        let entries = self.lock();
+        entries
+            .workers
+            .get(worker)
+            .is_none_or(|entry| entry.missed.is_some())
+    }
+
     /// Whether another process is connected as this worker.
     pub(super) fn is_taken(&self, worker: &WorkerId, process: &ProcessId) -> bool {
         let entries = self.lock();

@@ -75,6 +75,7 @@ impl ClusterState {
             notes: Notes::default(),
             backfill: None,
             predecessor: None,
+            crashes: None,
         };
 
         self.tables.connectors.insert(name.clone(), connector);
@@ -93,6 +94,13 @@ impl ClusterState {
                 RateLimit::is_only_difference(&connector.config, submitted.config).then_some(since);
             connector.history = History::after(connector.revisions(), submitted.config, submitted.origin);
             connector.config_revision = revision;
+
+            // Withheld tasks wait for their new configurations, because the old ones may crash a worker again.
+            if connector.has_current_tasks() {
+                connector.retry(epoch);
+            } else {
+                connector.retry_instance(epoch);
+            }
         }
         // Replace the configuration even if it is equal: the key order may differ, and it is displayed as submitted.
         connector.config = submitted.config.clone();
@@ -127,7 +135,7 @@ impl ClusterState {
     pub(super) fn set_target_state(&mut self, update: &TargetUpdate) -> Handled {
         let name = &update.name;
         let target = update.target;
-        let (revision, _) = self.next();
+        let (revision, epoch) = self.next();
         let connector = self.connector_mut(name)?;
         connector.recorded_user_state = update.user_state;
         connector.backfill.clone_from(&update.backfill);
@@ -136,6 +144,7 @@ impl ClusterState {
         }
 
         connector.target = target;
+        connector.retry(epoch);
         let tasks = match target {
             // As in Kafka Connect, a stopped connector has no tasks.
             TargetState::Stopped => std::mem::take(&mut connector.tasks),
@@ -155,6 +164,7 @@ impl ClusterState {
         scope: RestartScope,
         filter: RestartFilter,
     ) -> Handled {
+        let (_, epoch) = self.next();
         let connector = self.connector_mut(name)?;
         let tasks = (0..)
             .zip(&connector.tasks)
@@ -181,6 +191,9 @@ impl ClusterState {
             .map(|(id, _)| id)
             .collect();
 
+        if !chosen.is_empty() {
+            connector.retry(epoch);
+        }
         Ok(self.restart_chosen(chosen))
     }
 

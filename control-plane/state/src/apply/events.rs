@@ -184,6 +184,7 @@ fn about_connector(change: &Change, effect: &Effect, origin: &Origin) -> Option<
         Change::ResetOffsets { connector, .. } => Some(event(connector, EventKind::OffsetsReset)),
         Change::RegisterWorker(_)
         | Change::RemoveWorker { .. }
+        | Change::ExpireCrashes { .. }
         | Change::SetDraining { .. }
         | Change::AssignUnits { .. }
         | Change::UnassignUnits { .. }
@@ -221,7 +222,7 @@ fn about_worker(change: &Change, effect: &Effect, origin: &Origin) -> Option<Eve
 
     if let Change::RemoveWorker { from, reason } = change {
         let kind = match reason {
-            RemovalReason::LeaseExpired => EventKind::WorkerLost,
+            RemovalReason::LeaseExpired | RemovalReason::Crashed => EventKind::WorkerLost,
             RemovalReason::Left => EventKind::WorkerLeft,
         };
         return Some(event(from.worker.as_str(), kind));

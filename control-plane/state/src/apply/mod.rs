@@ -2,6 +2,7 @@
 //! so before modifying anything.
 
 mod connectors;
+mod crashes;
 mod events;
 mod offsets;
 mod records;
@@ -131,6 +132,7 @@ impl ClusterState {
             Change::RestartUnits { name, scope, filter } => self.restart_units(name, *scope, *filter),
             Change::RegisterWorker(registration) => self.register_worker(registration),
             Change::RemoveWorker { from, reason } => self.remove_worker(from, *reason),
+            Change::ExpireCrashes { connectors, as_of } => Ok(self.expire_crashes(connectors, *as_of)),
             Change::SetDraining {
                 worker,
                 draining,

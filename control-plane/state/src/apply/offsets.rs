@@ -67,7 +67,12 @@ impl ClusterState {
         {
             changed |= marks.record_task(number);
         }
-        self.store_offsets(name, &commit.offsets) | changed
+
+        let has_new_offsets = self.store_offsets(name, &commit.offsets);
+        if has_new_offsets {
+            self.note_progress(name);
+        }
+        has_new_offsets || changed
     }
 
     /// Records whether Kafka has these offsets too. Call this before storing them, because a connector's first commit

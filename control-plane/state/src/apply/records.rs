@@ -49,6 +49,7 @@ impl ClusterState {
             Change::RestartUnits { .. }
             | Change::RegisterWorker(_)
             | Change::RemoveWorker { .. }
+            | Change::ExpireCrashes { .. }
             | Change::SetDraining { .. }
             | Change::AssignUnits { .. }
             | Change::UnassignUnits { .. }

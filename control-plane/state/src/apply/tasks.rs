@@ -58,6 +58,7 @@ impl ClusterState {
 
         connector.tasks_made_from = Some(connector.config_revision);
         connector.task_set = epoch;
+        connector.retry(epoch);
         let most = configs.len().max(connector.tasks.len());
         let most = u32::try_from(most).expect("task numbers are 32 bits wide");
         connector.most_tasks = connector.most_tasks.max(most);

@@ -20,9 +20,11 @@ pub(super) fn request_restart(unit: &mut Unit, epoch: Epoch) {
     }
 }
 
-/// Marks the unit as not running on any worker.
+/// Marks the unit as not running on any worker. A withheld unit keeps its status, which says why.
 pub(crate) fn mark_unassigned(unit: &mut Unit) {
-    if let Some(status) = &mut unit.status {
+    if !unit.is_withheld
+        && let Some(status) = &mut unit.status
+    {
         status.state = UnitState::Unassigned;
         status.trace = None;
     }
@@ -54,7 +56,10 @@ impl ClusterState {
     }
 
     fn may_assign(&self, unit: &UnitId, worker: &WorkerId) -> bool {
-        let is_free = self.tables.unit(unit).is_some_and(|unit| unit.holder.is_none());
+        let is_free = self
+            .tables
+            .unit(unit)
+            .is_some_and(|unit| unit.holder.is_none() && !unit.is_withheld);
         let takes_units = self
             .tables
             .workers

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use towpath_types::{Epoch, ProcessId, UnitId, WorkerId};
 
+use super::crashes::Recovery;
 use super::events::Happened;
 use super::units::mark_unassigned;
 use super::{Effect, Handled};
@@ -48,6 +49,14 @@ impl ClusterState {
         }
 
         let has_joined = known.is_none_or(|known| known.process != worker.process);
+        // A process that shuts down gracefully is removed before the next one registers.
+        let has_crashed = known.is_some() && has_joined;
+
+        let mut happened = Vec::from_iter(has_joined.then_some(Happened::WorkerJoined));
+        if has_crashed {
+            happened.extend(self.note_crash(id, Recovery::InPlace));
+        }
+
         self.tables.workers.insert(id.clone(), worker);
         self.tables.drained.remove(id);
         self.index.touch(id, revision);
@@ -62,10 +71,9 @@ impl ClusterState {
             self.settle_others(registration, &held);
         }
 
-        Ok(if has_joined {
-            Effect::LAYOUT.after(Happened::WorkerJoined)
-        } else {
-            Effect::LAYOUT
+        Ok(Effect {
+            happened,
+            ..Effect::LAYOUT
         })
     }
 
@@ -167,9 +175,13 @@ impl ClusterState {
     /// to stop them.
     pub(super) fn remove_worker(&mut self, from: &Reporter, reason: RemovalReason) -> Handled {
         self.reporting_worker(from)?;
+        let happened = match reason {
+            RemovalReason::Crashed => self.note_crash(&from.worker, Recovery::Failover),
+            RemovalReason::LeaseExpired | RemovalReason::Left => Vec::new(),
+        };
         let worker = self.tables.workers.remove(&from.worker);
 
-        let drained = worker.filter(|worker| worker.draining && reason == RemovalReason::LeaseExpired);
+        let drained = worker.filter(|worker| worker.draining && reason != RemovalReason::Left);
         if let Some(process) = drained.and_then(|worker| worker.process) {
             self.tables.drained.insert(from.worker.clone(), process);
             if self.tables.drained.len() > MAX_DRAINED {
@@ -191,7 +203,10 @@ impl ClusterState {
             self.tables.leaving.remove(&id);
             self.tables.unit_mut(&id).into_iter().for_each(mark_unassigned);
         }
-        Ok(Effect::LAYOUT)
+        Ok(Effect {
+            happened,
+            ..Effect::LAYOUT
+        })
     }
 
     pub(super) fn set_draining(

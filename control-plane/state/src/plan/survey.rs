@@ -48,7 +48,7 @@ pub(super) fn survey<'a>(
             is_complete: true,
         };
 
-        for (task, unit) in units(connector) {
+        for (task, unit) in units(connector).filter(|(_, unit)| !unit.is_withheld) {
             let usage = task.and_then(|task| measured.get(task.get() as usize)?.known());
             let pin = unit.pin.as_ref();
             let wanted = Wanted {

@@ -8,6 +8,7 @@ mod balancing;
 mod cluster;
 mod config_history;
 mod connectors;
+mod crashes;
 mod events;
 mod fencing;
 mod golden;

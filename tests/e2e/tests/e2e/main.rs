@@ -58,3 +58,4 @@ mod traces;
 mod verify;
 mod warnings;
 mod web_ui;
+mod worker_crashes;

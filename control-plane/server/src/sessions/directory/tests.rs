@@ -91,6 +91,23 @@ async fn worker_with_an_elapsed_lease_is_overdue_but_not_yet_expired() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn worker_that_falls_silent_has_not_disconnected() {
+    let directory = leading();
+    let silent = session("silent", "s");
+    let closed = session("closed", "s");
+    directory.open(&silent);
+    directory.open(&closed);
+    directory.close(&closed);
+
+    advance(LEASE.removal_timeout()).await;
+    assert!(directory.expire(&silent.reporter.worker));
+    directory.close(&silent);
+
+    assert!(!directory.has_disconnected(&silent.reporter.worker));
+    assert!(directory.has_disconnected(&closed.reporter.worker));
+}
+
+#[tokio::test(start_paused = true)]
 async fn every_worker_message_renews_the_lease() {
     let directory = leading();
     let state = state(&[("w", "s")]);
