@@ -71,6 +71,7 @@ pub(crate) use logs::LogReader;
 pub(crate) use members::Backup;
 pub(crate) use offset_changes::OffsetRequest;
 pub(crate) use overview::ConnectorDetails;
+pub(crate) use validation::MAX_CONFIG_KEYS;
 pub(crate) use views::{ConnectorView, Expansion, ListedConnector, StatusView, TasksView};
 pub(crate) use watch::{Event, Watcher};
 pub(crate) use worker_details::WorkerDetails;

@@ -22,6 +22,9 @@ use super::warnings::is_blocking;
 use crate::error::ApiError;
 use crate::upgrade;
 
+/// The most keys in a configuration. Nodes parse, compare and store each key on the threads that also serve heartbeats.
+pub(crate) const MAX_CONFIG_KEYS: usize = 20_000;
+
 const CLASS: &str = "connector.class";
 const SELECTOR: &str = "worker.selector";
 /// An optional suffix of class names.
@@ -145,6 +148,17 @@ impl App {
         config: &ConnectorConfig,
         check: Option<CopyCheck<'_>>,
     ) -> Result<ValidationAnswer, ApiError> {
+        if config.len() > MAX_CONFIG_KEYS {
+            return Err(ApiError::InvalidConfig {
+                count: 1,
+                lines: vec![format!(
+                    "The configuration has {} keys, but at most {MAX_CONFIG_KEYS} are allowed: remove keys, or divide \
+                     the work among several connectors",
+                    config.len()
+                )],
+            });
+        }
+
         let mut answer = self.validate_accepting(name, config, check, &[]).await?;
         if answer.warnings.iter().any(is_blocking) {
             let accepted = self.accepted_keys(name, config).await?;

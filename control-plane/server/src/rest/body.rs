@@ -3,15 +3,18 @@
 
 mod offsets;
 
+use std::fmt;
+
 use axum::body::Bytes;
 use indexmap::IndexMap;
-use serde::de::IgnoredAny;
+use serde::de::{IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use towpath_config_files::json_comments;
 use towpath_config_files::text::{self, DecodeError};
 use towpath_types::{ConnectorConfig, TargetState};
 
-use crate::app::NewConnector;
+use crate::app::{MAX_CONFIG_KEYS, NewConnector};
 
 pub(crate) use offsets::offsets;
 
@@ -40,6 +43,10 @@ pub(crate) enum BodyError {
         expected: &'static str,
         found: &'static str,
     },
+    #[error(
+        "A JSON object may have at most {MAX_CONFIG_KEYS} keys: remove keys, or divide the work among several connectors"
+    )]
+    TooManyKeys,
     #[error("Unrecognized field \"{field}\" ({known})")]
     UnknownField { field: String, known: &'static str },
     #[error("Cannot construct instance of an entry of 'offsets': expected a JSON object but got {found}")]
@@ -53,6 +60,37 @@ pub(crate) enum BodyError {
 }
 
 type Object = IndexMap<String, Box<RawValue>>;
+
+/// An object, or `None` if it has too many keys. The surplus keys are skipped without being allocated.
+struct LimitedObject(Option<Object>);
+
+impl<'de> Deserialize<'de> for LimitedObject {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(LimitedObjectVisitor)
+    }
+}
+
+struct LimitedObjectVisitor;
+
+impl<'de> Visitor<'de> for LimitedObjectVisitor {
+    type Value = LimitedObject;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a map")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<LimitedObject, A::Error> {
+        let mut object = Object::new();
+        while let Some((key, value)) = members.next_entry()? {
+            object.insert(key, value);
+            if object.len() > MAX_CONFIG_KEYS {
+                IgnoredAny.visit_map(members)?;
+                return Ok(LimitedObject(None));
+            }
+        }
+        Ok(LimitedObject(Some(object)))
+    }
+}
 
 /// Replaces the comments in a JSON body with spaces. The length stays the same, so the request can still be forwarded.
 pub(crate) fn without_comments(body: Bytes) -> Result<Bytes, BodyError> {
@@ -119,7 +157,7 @@ pub(crate) fn log_level(body: &[u8]) -> Result<String, BodyError> {
 fn nested_config(member: &str, value: &RawValue) -> Result<Option<ConnectorConfig>, BodyError> {
     match kind(value) {
         Kind::Null => Ok(None),
-        Kind::Object => entries(parse(value.get().as_bytes())?).map(Some),
+        Kind::Object => entries(parse_object(value.get().as_bytes())?).map(Some),
         other => Err(BodyError::WrongType {
             key: member.to_owned(),
             expected: "a JSON object",
@@ -148,12 +186,17 @@ fn object(body: &[u8]) -> Result<Object, BodyError> {
     let value: Box<RawValue> = parse(body)?;
     match kind(&value) {
         Kind::Null => Err(BodyError::Missing),
-        Kind::Object => parse(body),
+        Kind::Object => parse_object(body),
         other => Err(BodyError::NoObject { found: other.words() }),
     }
 }
 
-fn parse<'de, T: serde::Deserialize<'de>>(text: &'de [u8]) -> Result<T, BodyError> {
+fn parse_object(text: &[u8]) -> Result<Object, BodyError> {
+    let LimitedObject(object) = parse(text)?;
+    object.ok_or(BodyError::TooManyKeys)
+}
+
+fn parse<'de, T: Deserialize<'de>>(text: &'de [u8]) -> Result<T, BodyError> {
     serde_json::from_slice(text).map_err(|error| {
         if follows_trailing_comma(text, &error) {
             BodyError::TrailingComma { line: error.line() }

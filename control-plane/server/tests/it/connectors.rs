@@ -363,3 +363,27 @@ async fn connector_has_tasks_again_after_a_stop_and_an_immediate_resume() {
     cluster.wait_until_running("c", 1).await;
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn configuration_with_too_many_keys_is_rejected_whole_or_built_by_patches() {
+    let (cluster, _worker) = Cluster::with_worker().await;
+    let with_keys = |numbers: std::ops::Range<usize>| {
+        let mut config = source_config();
+        for number in numbers {
+            config[format!("key.{number}")] = "value".into();
+        }
+        config
+    };
+    let path = "/connectors/wide/config";
+
+    let whole = cluster.send_json(Method::PUT, path, &with_keys(0..20_001)).await;
+    assert_eq!(whole.status.as_u16(), 400, "{}", whole.text);
+    assert!(whole.text.contains("at most 20000 keys"), "{}", whole.text);
+
+    let first = cluster.send_json(Method::PUT, path, &with_keys(0..19_000)).await;
+    assert_eq!(first.status.as_u16(), 201);
+    let more = with_keys(19_000..20_001);
+    let patched = cluster.send_json(Method::PATCH, path, &more).await;
+    assert_eq!(patched.status.as_u16(), 400);
+    assert!(patched.text.contains("at most 20000 are"), "{}", patched.text);
+}
