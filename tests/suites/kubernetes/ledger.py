@@ -8,7 +8,7 @@ from dataclasses import dataclass
 class Tally:
     gaps: int
     duplicates: int
-    # In seconds, between two new numbers.
+    # In seconds, between two records.
     longest_pause: float
 
 
@@ -32,7 +32,6 @@ class Ledger:
                 self._missing.remove(number)
             else:
                 self._duplicates += 1
-                return
 
             if self._last_arrival is not None:
                 self._longest_pause = max(self._longest_pause, now - self._last_arrival)

@@ -46,6 +46,12 @@ class Release:
         self.values = values
         return output
 
+    def change(self, changes: Object) -> None:
+        """Upgrades with the guide's options, which keep the installed values and wait for the rollout."""
+        arguments = [NAME, str(self.chart), f"--namespace={self.namespace}", "--values=-"]
+        run("helm", "upgrade", *arguments, "--reuse-values", "--wait", stdin=json.dumps(changes))
+        self.values = merged(self.values, changes)
+
     def uninstall(self) -> None:
         run("helm", "uninstall", NAME, f"--namespace={self.namespace}")
         eventually("the pods to end", lambda: not self.pods())

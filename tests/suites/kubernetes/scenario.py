@@ -64,7 +64,7 @@ class Scenario(ExitStack):
         """After a crash, the records since the last commit may repeat."""
         self._check(label, is_planned=False)
 
-    def hold(self, seconds: int, check: Callable[[], object]) -> None:
+    def hold(self, seconds: int, check: Callable[[], object] = lambda: None) -> None:
         """Lets a fault last for this long, while records must flow and the check must pass."""
         end = time.monotonic() + seconds
         while time.monotonic() < end:

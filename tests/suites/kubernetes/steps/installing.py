@@ -116,5 +116,6 @@ def previous_release(scenario: Scenario) -> None:
     scenario.upgrade("upgrade from the previous release", {"image": IMAGE, "security": {"enabled": False}})
 
     for step in 1, 2, 3:
-        scenario.upgrade(f"move to TLS, step {step}", {"security": {"enabled": True, "migrationStep": step}})
+        release.change({"security": {"enabled": True, "migrationStep": step}})
+        scenario.check_planned(f"move to TLS, step {step}")
     expect_login_required(release)

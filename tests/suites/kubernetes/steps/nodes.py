@@ -17,7 +17,7 @@ TAKEOVER_SECONDS = 8
 def await_takeover(scenario: Scenario, old_leader: Pod) -> None:
     release = scenario.release
     eventually("another leader", lambda: release.leader().uid != old_leader.uid)
-    scenario.hold(TAKEOVER_SECONDS, release.leader)
+    scenario.hold(TAKEOVER_SECONDS)
 
 
 def delete_leader(scenario: Scenario) -> None:

@@ -36,9 +36,14 @@ def certificate_of(pem: str) -> str:
 
 
 def aged(pem: str, authority: Path) -> str:
-    """Returns the same key and certificate, but with an earlier end."""
+    """Returns a certificate with the same key and names, but with an earlier end."""
+    original = authority.with_name("original.pem")
+    original.write_text(pem)
+    convert = ["openssl", "x509", "-copy_extensions", "copy"]
+    request = run(*convert, "-x509toreq", "-in", original, "-key", original)
+
     sign = ["-CA", str(authority), "-CAkey", str(authority), "-days", str(REMAINING_DAYS)]
-    return run("openssl", "x509", *sign, stdin=pem) + run("openssl", "pkey", stdin=pem)
+    return run(*convert, "-req", *sign, stdin=request) + run("openssl", "pkey", stdin=pem)
 
 
 def renew(scenario: Scenario, secret: str) -> str:
