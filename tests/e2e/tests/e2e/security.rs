@@ -1,5 +1,6 @@
 //! TLS and logins with real processes, driven as the manual says: with `towpath certs`, kcctl and curl.
 
+mod cluster_init;
 mod grpc_clients;
 mod kafka_logins;
 mod migration;
