@@ -14,21 +14,50 @@ use tokio::time::{Instant, timeout_at};
 const LOOKUP_WAIT: Duration = Duration::from_millis(100);
 /// A lookup that takes longer is logged.
 const SLOW: Duration = Duration::from_millis(500);
+/// How often every name is looked up again. A worker connects only to the leader, so it would otherwise not notice that
+/// the other nodes have moved.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 type Addresses = io::Result<Vec<SocketAddr>>;
 
 /// The names that this process has connected to, which are those of control plane nodes.
-static HOSTS: LazyLock<Mutex<HashMap<String, Arc<Host>>>> = LazyLock::new(Mutex::default);
+static HOSTS: LazyLock<Hosts> = LazyLock::new(|| {
+    let refresh = || loop {
+        std::thread::sleep(REFRESH_INTERVAL);
+        HOSTS.refresh(look_up);
+    };
+    if let Err(error) = std::thread::Builder::new()
+        .name("lookups".to_owned())
+        .spawn(refresh)
+    {
+        tracing::warn!(%error, "the addresses of the nodes are looked up only for new connections");
+    }
+    Hosts::default()
+});
 
 /// Returns the addresses of `name`, with port 0. Cancelling it does not cancel the lookup.
 pub(crate) async fn resolve(name: &str) -> Addresses {
-    let host = {
-        let mut hosts = HOSTS.lock().unwrap_or_else(PoisonError::into_inner);
-        let host = hosts.entry(name.to_owned()).or_insert_with(|| Host::new(name));
-        Arc::clone(host)
-    };
-    host.resolve(|name| Ok((name, 0).to_socket_addrs()?.collect()))
-        .await
+    HOSTS.named(name).resolve(look_up).await
+}
+
+fn look_up(name: &str) -> Addresses {
+    Ok((name, 0).to_socket_addrs()?.collect())
+}
+
+#[derive(Default)]
+struct Hosts(Mutex<HashMap<String, Arc<Host>>>);
+
+impl Hosts {
+    fn named(&self, name: &str) -> Arc<Host> {
+        let mut hosts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(hosts.entry(name.to_owned()).or_insert_with(|| Host::new(name)))
+    }
+
+    fn refresh(&self, look_up: fn(&str) -> Addresses) {
+        for host in self.0.lock().unwrap_or_else(PoisonError::into_inner).values() {
+            host.begin_lookup(look_up);
+        }
+    }
 }
 
 struct Host {
@@ -161,6 +190,20 @@ mod tests {
         finished(&host).await;
 
         let failing = host.clone().resolve(|_| Err(io::Error::other("no answer")));
+        assert_eq!(failing.await.unwrap(), at(2));
+    }
+
+    #[tokio::test]
+    async fn address_that_changed_without_a_connection_is_known_in_an_outage() {
+        let hosts = Hosts::default();
+        hosts.named("node").resolve(|_| Ok(at(1))).await.unwrap();
+
+        hosts.refresh(|_| Ok(at(2)));
+        finished(&hosts.named("node")).await;
+
+        let failing = hosts
+            .named("node")
+            .resolve(|_| Err(io::Error::other("no answer")));
         assert_eq!(failing.await.unwrap(), at(2));
     }
 
