@@ -10,6 +10,7 @@ from pathlib import Path
 from tests.harness.checks import CheckError, run_test
 from tests.suites.image.engines import CHECKOUT
 
+from .cluster.node import SHORT_DELAYS, USUAL_DELAYS
 from .cluster.sandbox import run_in_sandbox
 from .images import Sources, extract_previous_release, save_images
 from .options import Options
@@ -41,6 +42,7 @@ def test(arguments: argparse.Namespace, folder: Path) -> None:
             # A copy, so that an edit does not change a running test.
             chart=shutil.copytree(arguments.chart, Path(scratch, "chart")),
             strimzi=arguments.strimzi and arguments.strimzi.resolve(),
+            delays=USUAL_DELAYS if arguments.usual_delays else SHORT_DELAYS,
             logs=folder,
             scratch=Path(scratch),
         )
@@ -73,5 +75,10 @@ if __name__ == "__main__":
         type=Path,
         metavar="DIR",
         help="a folder with the jars of Strimzi's cluster operator in lib/, and its release's install/",
+    )
+    parser.add_argument(
+        "--usual-delays",
+        action="store_true",
+        help="cache DNS answers for 30 s and refresh volumes every 60 s, as most clusters do; default: 5 s",
     )
     run_test("kubernetes", parser, test)

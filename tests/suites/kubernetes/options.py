@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from .cluster.node import Delays
+
 
 @dataclass(frozen=True)
 class Options:
@@ -10,6 +12,7 @@ class Options:
     programs: Path
     chart: Path
     strimzi: Path | None
+    delays: Delays
     logs: Path
     # Deleted after the test.
     scratch: Path

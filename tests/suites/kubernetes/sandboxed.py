@@ -55,7 +55,7 @@ def main() -> None:
     isolate(state, options.logs)
     os.environ["PATH"] = f"{options.programs}:{os.environ['PATH']}"
 
-    node = Node()
+    node = Node(options.delays)
     node.start()
     containerd_client("images", "import", options.images)
 

@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
+from dataclasses import dataclass
 from pathlib import Path
 
 from tests.harness.checks import eventually
@@ -17,12 +18,22 @@ from tests.harness.checks import eventually
 from .api import AUTHORITY, HOME, KUBECONFIG, SERVER, TOKEN, Object, apply, run
 from .sandbox import ADDRESS, BRIDGE, POD_NETWORK, SERVICE_NETWORK, find_program
 
-# These two shorten the test. Most clusters have 30 and 60 seconds.
-DNS_TTL_SECONDS = 5
-SYNC_SECONDS = 5
 # Each claim takes a new volume, and none is reused.
 VOLUMES = 100
 PAUSE_IMAGE = "pause:local"
+
+
+@dataclass(frozen=True)
+class Delays:
+    """In seconds: how long DNS answers are cached, and how often the kubelet refreshes a pod's volumes."""
+
+    dns_ttl: int
+    sync_period: int
+
+
+SHORT_DELAYS = Delays(dns_ttl=5, sync_period=5)
+# Those of kubeadm.
+USUAL_DELAYS = Delays(dns_ttl=30, sync_period=60)
 
 
 def write(name: str, content: str | Object | list[Object]) -> Path:
@@ -113,7 +124,8 @@ def volume(name: str) -> Object:
 
 
 class Node:
-    def __init__(self) -> None:
+    def __init__(self, delays: Delays) -> None:
+        self._delays = delays
         self._daemons: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self) -> None:
@@ -217,7 +229,7 @@ class Node:
             "clusterDNS": [ADDRESS],
             "clusterDomain": "cluster.local",
             "resolvConf": "",
-            "syncFrequency": f"{SYNC_SECONDS}s",
+            "syncFrequency": f"{self._delays.sync_period}s",
             "volumePluginDir": f"{HOME}/flex",
             "failSwapOn": False,
             # The kubelet changes no sysctl, and asks for no privilege that the test lacks.
@@ -249,9 +261,9 @@ class Node:
                 bind {ADDRESS}
                 kubernetes {{
                     kubeconfig {KUBECONFIG} admin
-                    ttl {DNS_TTL_SECONDS}
+                    ttl {self._delays.dns_ttl}
                 }}
-                cache {DNS_TTL_SECONDS}
+                cache {self._delays.dns_ttl}
             }}
             . {{
                 bind {ADDRESS}

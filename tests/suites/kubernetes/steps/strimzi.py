@@ -15,12 +15,13 @@ from tests.suites.image.engines import CHECKOUT
 
 from ..cluster.api import Object, apply, run
 from ..cluster.sandbox import ADDRESS
-from ..images import IMAGE
+from ..images import IMAGE, NEXT_IMAGE
 from ..release import NAME, ROLLOUT_DEADLINE, Release
 from ..scenario import Scenario
 from ..servers import KAFKA, start_for_pods
 
 CONNECT = "shop"
+REPLICAS = 2
 POD_LABEL = {"strimzi.io/name": f"{CONNECT}-connect"}
 API_VERSION = "kafka.strimzi.io/v1"
 EXAMPLE = CHECKOUT / "deploy/examples/articles"
@@ -77,7 +78,7 @@ def kafka_connect(namespace: str) -> Object:
         "connectContainer": {"volumeMounts": [{"name": "towpath", "mountPath": "/mnt/towpath"}]},
     }
     spec = {
-        "replicas": 2,
+        "replicas": REPLICAS,
         "image": IMAGE,
         "bootstrapServers": KAFKA,
         "groupId": CONNECT,
@@ -121,14 +122,12 @@ def expect_article_copied(number: int, title: str) -> None:
     eventually_equal("the article in Elasticsearch", document, {"id": number, "title": title})
 
 
-def roll_workers(release: Release) -> None:
-    old = {pod.uid for pod in release.workers()}
-    release.kubectl(
-        "annotate", "strimzipodset", f"{CONNECT}-connect", "strimzi.io/manual-rolling-update=true"
-    )
+def change_image(release: Release) -> None:
+    patch = json.dumps({"spec": {"image": NEXT_IMAGE}})
+    release.kubectl("patch", "kafkaconnect", CONNECT, "--type=merge", f"--patch={patch}")
 
     def are_replaced() -> bool:
-        return sum(pod.is_ready and pod.uid not in old for pod in release.workers()) == len(old)
+        return sum(pod.is_ready and pod.image == NEXT_IMAGE for pod in release.workers()) == REPLICAS
 
     eventually("the operator to replace its pods", are_replaced, ROLLOUT_DEADLINE)
 
@@ -158,7 +157,7 @@ def strimzi(scenario: Scenario) -> None:
         expect_article_copied(3, "Towing by horse")
         scenario.check_planned("run the README's connectors under Strimzi's operator")
 
-        roll_workers(release)
+        change_image(release)
         expect_article_copied(4, "Towing by tractor")
         await_ready(release, "kafkaconnector")
-        scenario.check_planned("let the operator roll its pods")
+        scenario.check_planned("let the operator roll out another image")
