@@ -30,10 +30,15 @@ impl Worker {
             let runtime = Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
                 let mut work = Box::pin(work());
-                tokio::select! {
+                let is_frozen = tokio::select! {
+                    biased;
                     () = &mut work => panic!("the worker has finished before it was frozen"),
-                    is_frozen = must_freeze => is_frozen.unwrap().send(()).unwrap(),
-                }
+                    is_frozen = must_freeze => is_frozen.unwrap(),
+                };
+
+                // Let the connections start to send the requests that are queued.
+                tokio::task::yield_now().await;
+                is_frozen.send(()).unwrap();
                 must_end.recv().ok();
             });
         };
@@ -116,7 +121,7 @@ async fn migrate(db: &AnyDatabase) {
 #[tokio::test]
 async fn sink_ends_a_predecessor_that_froze_in_the_middle_of_a_request() {
     let postgres = Postgres::create().await;
-    let url = postgres.url_with("options=-c%20lock_timeout=0");
+    let url = postgres.url_with("&options=-c%20lock_timeout=0");
     let db = AnyDatabase::Postgres(postgres);
     db.run("CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, 'old')")
         .await;
