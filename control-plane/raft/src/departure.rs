@@ -18,18 +18,11 @@ use crate::{election, polling};
 /// The pause between checks, multiplied by the node's rank so that two nodes do not keep obstructing each other.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How many election timeouts the first voter waits while no staying node is ready, as when all nodes are stopped.
-const FIRST_PATIENCE: u32 = 6;
+/// How many election timeouts the first voter waits while no other node stays, as when all nodes are stopped. A node
+/// that has left must have time to restart.
+const FIRST_PATIENCE: u32 = 18;
 /// The other voters wait longer. If the group shrinks during a rollout, the first voter needs them after its restart.
-const PATIENCE: u32 = 36;
-
-#[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    Spare,
-    Needed,
-    /// The majority needs this node, but no node that stays would benefit.
-    Alone,
-}
+const PATIENCE: u32 = 48;
 
 /// Returns when this node may stop.
 pub(crate) async fn wait_until_spare(
@@ -39,73 +32,63 @@ pub(crate) async fn wait_until_spare(
     election_timeout: Duration,
 ) {
     let node = peer_disks.node();
-    let check = async || {
-        let reports = polling::reports(raft, peer_disks).await;
-        let metrics = raft.metrics().borrow().clone();
-        if is_out_of_the_quorum(&metrics, node) {
-            return Verdict::Spare;
-        }
-        judge(
-            node,
-            metrics.membership_config.membership().get_joint_config(),
-            &reports,
-        )
-    };
-
     let mut needed_at = Instant::now();
     let mut has_logged = false;
-    loop {
-        standing.set_presence(Presence::Waiting);
-        let mut verdict = check().await;
-        if verdict == Verdict::Spare {
-            standing.set_presence(Presence::Leaving);
-            verdict = check().await;
-        }
+    standing.set_presence(Presence::Waiting);
 
-        let rank = election::rank(&raft.metrics().borrow());
-        let patience = if rank <= 1 { FIRST_PATIENCE } else { PATIENCE };
-        match verdict {
-            Verdict::Spare => return,
-            Verdict::Alone if needed_at.elapsed() > patience * election_timeout => {
-                standing.set_presence(Presence::Leaving);
+    loop {
+        let reports = polling::reports(raft, peer_disks).await;
+        if is_spare(raft, &reports) {
+            standing.set_presence(Presence::Leaving);
+            if is_spare(raft, &polling::reports(raft, peer_disks).await) {
                 return;
             }
-            Verdict::Alone => {}
-            Verdict::Needed => needed_at = Instant::now(),
+            standing.set_presence(Presence::Waiting);
         }
 
-        standing.set_presence(Presence::Waiting);
         if !std::mem::replace(&mut has_logged, true) {
             tracing::warn!(
                 node,
                 "the majority needs this node, so it keeps running until another node is ready or the group has shrunk"
             );
         }
+        let rank = election::rank(&raft.metrics().borrow());
+        let paused_at = Instant::now();
         tokio::time::sleep(PAUSE * rank.max(1)).await;
+
+        let is_worth_waiting_for = |voter: u64| match reports.get(&voter) {
+            // If nodes that reach each other have no leader, waiting would block the rollout that repairs them.
+            Some(report) => report.presence == Presence::Staying && standing.check_replication().is_ok(),
+            // It has restarted, and DNS caches still hide its new address.
+            None => standing.has_polled_since(voter, paused_at),
+        };
+        let membership = raft.metrics().borrow().membership_config.clone();
+        let patience = if rank <= 1 { FIRST_PATIENCE } else { PATIENCE };
+        if membership.voter_ids().any(is_worth_waiting_for) {
+            needed_at = Instant::now();
+        } else if needed_at.elapsed() > patience * election_timeout {
+            standing.set_presence(Presence::Leaving);
+            return;
+        }
     }
 }
 
-/// `groups` are the voters: two sets during a membership change, and otherwise one.
-fn judge(node: u64, groups: &[BTreeSet<u64>], reports: &BTreeMap<u64, Report>) -> Verdict {
-    let presence_if_ready = |voter: &u64| {
-        let report = reports.get(voter).filter(|report| !report.is_behind);
-        report.map(|report| report.presence)
-    };
-    let has_majority = |voters: &BTreeSet<u64>| {
-        let ready = voters.iter().filter_map(presence_if_ready);
-        ready.filter(|presence| *presence != Presence::Leaving).count() * 2 > voters.len()
-    };
+fn is_spare(raft: &Raft, reports: &BTreeMap<u64, Report>) -> bool {
+    let metrics = raft.metrics().borrow().clone();
+    let is_removed =
+        is_out_of_the_quorum(&metrics, metrics.id) || reports.values().any(|report| report.has_removed_asker);
+    let is_sole_voter = metrics
+        .membership_config
+        .voter_ids()
+        .all(|voter| voter == metrics.id);
 
-    let mut voters = groups.iter().flatten();
-    let is_sole_voter = voters.clone().all(|voter| *voter == node);
-    if is_sole_voter
-        || groups.iter().all(has_majority)
-        || reports.values().any(|report| report.has_removed_asker)
-    {
-        Verdict::Spare
-    } else if voters.any(|voter| presence_if_ready(voter) == Some(Presence::Staying)) {
-        Verdict::Needed
-    } else {
-        Verdict::Alone
-    }
+    let counts = |voter: &&u64| {
+        let report = reports.get(voter);
+        report.is_some_and(|report| !report.is_behind && report.presence != Presence::Leaving)
+    };
+    let has_majority = |voters: &BTreeSet<u64>| voters.iter().filter(counts).count() * 2 > voters.len();
+    // A membership change requires a majority of both the old and the new members.
+    let groups = metrics.membership_config.membership().get_joint_config();
+
+    is_removed || is_sole_voter || groups.iter().all(has_majority)
 }

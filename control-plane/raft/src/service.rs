@@ -176,6 +176,7 @@ impl RaftPeers for PeerService {
         let floor = self.peer_disks.vote_floor();
         let mut answer = election::answer(&self.raft, &self.election_timer, floor, &message);
         answer.requires_logins = self.logins.is_required_here();
+        self.standing.note_poll(message.candidate);
         answer.report = self.standing.report_to(message.candidate);
 
         if let Some(leader) = message.leader

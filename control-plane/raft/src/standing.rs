@@ -7,6 +7,7 @@ use std::time::Duration;
 use openraft::RaftMetrics;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use towpath_types::NodeId;
 
 use crate::StoreMetrics;
@@ -70,6 +71,8 @@ struct State {
     listed: Option<BTreeMap<NodeId, Member>>,
     /// Why the last attempt to form or join a group failed.
     obstacle: Option<String>,
+    /// When each other node last polled this one.
+    polled_at: BTreeMap<u64, Instant>,
 }
 
 impl Standing {
@@ -98,6 +101,15 @@ impl Standing {
 
     pub(crate) fn note_caught_up(&self) {
         self.progress.note_caught_up();
+    }
+
+    pub(crate) fn note_poll(&self, by: u64) {
+        self.lock().polled_at.insert(by, Instant::now());
+    }
+
+    pub(crate) fn has_polled_since(&self, node: u64, since: Instant) -> bool {
+        let polled_at = self.lock().polled_at.get(&node).copied();
+        polled_at.is_some_and(|at| at > since)
     }
 
     pub(crate) fn presence(&self) -> Presence {

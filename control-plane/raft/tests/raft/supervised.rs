@@ -12,7 +12,7 @@ use self::supervisor::Supervisor;
 use crate::support::{put, value};
 
 /// Longer than any node waits for the others to return.
-const LONG: Duration = Duration::from_secs(32);
+const LONG: Duration = Duration::from_secs(45);
 
 fn assert_everywhere(group: &Supervisor, name: &str, expected: &str) {
     for store in group.stores.all() {
@@ -155,4 +155,18 @@ async fn of_the_nodes_that_stop_together_only_the_spare_ones_leave() {
         group.wait(LONG).await;
         assert_eq!(group.running(), [0; 0], "nobody is left to wait for");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopping_nodes_wait_for_a_restarted_node_whose_address_they_lack() {
+    let mut group = Supervisor::of(3, true).await;
+    group.kill(3).await;
+    group.terminate(1);
+    group.terminate(2);
+
+    group.start(3).await;
+    group.hide(3);
+    group.wait(LONG).await;
+    assert_eq!(group.running(), [1, 2, 3]);
+    group.stop().await;
 }

@@ -218,6 +218,11 @@ impl Supervisor {
         }
     }
 
+    /// Makes a node that has just started unreachable. It still reaches the others.
+    pub(super) fn hide(&self, id: u64) {
+        self.network.misdirect(&address(id), &address(1));
+    }
+
     pub(super) fn cut_off(&self, id: u64) {
         self.network.cut_off(&address(id));
     }
