@@ -5,7 +5,7 @@ import socketserver
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from .api import run
 from .node import containerd_client
@@ -51,16 +51,17 @@ def slow_dns(seconds: float) -> Iterator[list[bytes]]:
     """Delays each query of a pod, and yields the list of those queries."""
     queries = []
 
-    class Relay(socketserver.DatagramRequestHandler):
+    class Relay(socketserver.BaseRequestHandler):
         def handle(self) -> None:
-            query = self.rfile.read()
+            query, listener = self.request
             queries.append(query)
             time.sleep(seconds)
 
-            with socket.socket(type=socket.SOCK_DGRAM) as upstream:
+            # The relay may have closed in the meantime. The client then asks again.
+            with suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as upstream:
                 upstream.settimeout(5)
                 upstream.sendto(query, (ADDRESS, DNS_PORT))
-                self.wfile.write(upstream.recv(65535))
+                listener.sendto(upstream.recv(65535), self.client_address)
 
     with socketserver.ThreadingUDPServer((ADDRESS, 0), Relay) as relay:
         threading.Thread(target=relay.serve_forever, daemon=True).start()
