@@ -410,6 +410,7 @@ fn proposer_of(change: &Change) -> String {
         | Change::RecordTopics { from, .. } => format!("{} reports", from.worker),
         Change::AssignUnits { .. }
         | Change::UnassignUnits { .. }
+        | Change::ExpireCrashes { .. }
         | Change::SetPin { .. }
         | Change::SetIdentity(_) => "planner".to_owned(),
         _ => "user".to_owned(),

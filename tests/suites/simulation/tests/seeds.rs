@@ -26,9 +26,9 @@ fn no_seed_breaks_an_invariant() {
 }
 
 /// Seeds in which slow responses delay the leader's last check of the balance.
-const LATE_REBALANCE: [u64; 3] = [6424, 7216, 8608];
+const LATE_REBALANCE: [u64; 3] = [7216, 8608, 9304];
 /// Seeds whose histories have too many orders for a search without pruning.
-const LARGE_HISTORY: [u64; 3] = [67, 693, 887];
+const LARGE_HISTORY: [u64; 4] = [67, 693, 887, 7658];
 
 #[test]
 fn seeds_that_once_failed_pass() {

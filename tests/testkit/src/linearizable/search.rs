@@ -6,7 +6,8 @@
 //! 1. An operation that changes nothing is placed as soon as it fits, because placing it later cannot help.
 //! 2. An unacknowledged write is placed only directly before an operation that does not fit without it. It has no
 //!    deadline, so it can be postponed or dropped otherwise.
-//! 3. Of unacknowledged writes that no read can tell apart, only the earliest is tried.
+//! 3. Of the operations that may come next and that no answer can tell apart, only one is tried: the one that returned
+//!    first, or the earliest if they are unacknowledged.
 
 use std::collections::HashSet;
 
@@ -25,7 +26,7 @@ enum Value {
 }
 
 /// What the value must be before an operation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Precondition {
     Any,
     Present,
@@ -34,7 +35,7 @@ enum Precondition {
     Never,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Transition {
     needs: Precondition,
     writes: Option<Value>,
@@ -179,18 +180,23 @@ impl<'a, V: Eq> Search<'a, V> {
             deadline = deadline.min(operation.returned);
             candidates.push(index);
         }
-        (candidates, deadline)
+
+        candidates.sort_by_key(|index| self.operations[*index].returned);
+        (self.distinct(candidates), deadline)
     }
 
-    /// The unacknowledged writes that may come next, by rule 3.
+    /// Keeps only the first of the operations that are alike, by rule 3.
+    fn distinct(&self, mut indexes: Vec<usize>) -> Vec<usize> {
+        let mut seen = HashSet::new();
+        indexes.retain(|index| seen.insert(self.transitions[*index]));
+        indexes
+    }
+
+    /// The unacknowledged writes that may come next.
     fn usable_writes(&self, state: &State, deadline: u64) -> Vec<usize> {
-        let mut usable: Vec<usize> = Vec::new();
-        for &index in self.unknown.iter().filter(|index| !state.has_placed(**index)) {
-            let is_alike = |other: &usize| self.transitions[*other] == self.transitions[index];
-            if self.operations[index].invoked <= deadline && !usable.iter().any(is_alike) {
-                usable.push(index);
-            }
-        }
+        let may_come =
+            |index: &usize| !state.has_placed(*index) && self.operations[*index].invoked <= deadline;
+        let mut usable = self.distinct(self.unknown.iter().copied().filter(may_come).collect());
 
         // Prefer a write whose value no later read needs.
         usable.sort_by_key(|index| self.transitions[*index].writes != Some(Value::Unread));

@@ -219,10 +219,21 @@ fn many_unacknowledged_writes_between_reads_are_decided() {
     assert!(!is_linearizable(&operations));
 }
 
+/// A leader without a majority holds many writes, and acknowledges them once it has one again.
+#[test]
+fn many_overlapping_writes_are_decided() {
+    let mut operations: Vec<_> = (0..40).map(|value| put(0, 1, value)).collect();
+    operations.push(read(2, 3, Some(0)));
+    assert!(is_linearizable(&operations));
+
+    operations.push(read(4, 5, Some(1)));
+    assert!(!is_linearizable(&operations));
+}
+
 #[test]
 fn history_with_too_many_orders_fails_instead_of_running_forever() {
-    let mut operations: Vec<_> = (0..40).map(|value| put(0, 1, value)).collect();
-    operations.push(read(2, 3, None));
+    let write_and_read = |value| [put(0, 1, value), read(2, 3, Some(value))];
+    let operations: Vec<_> = (0..40).flat_map(write_and_read).collect();
     assert_eq!(verdict(&operations), Some(Verdict::Undecided));
 }
 

@@ -53,7 +53,7 @@ impl Group {
                 self.plan_replacement(node);
             }
             Membership::Learner { needed } if self.nodes[node].applied < needed => {
-                self.plan_replacement(node)
+                self.plan_replacement(node);
             }
             Membership::Learner { .. } | Membership::Voter => {
                 self.nodes[node].membership = Membership::Voter;
