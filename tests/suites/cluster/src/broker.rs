@@ -9,6 +9,7 @@ use crate::plan::Plan;
 use crate::shell::{self, ShellError};
 
 const NAME: &str = "kafka";
+const TOOL: &str = "kafka-tool";
 const REPLICATED: [&str; 3] = ["kafka-1", "kafka-2", "kafka-3"];
 
 /// A running Kafka broker. Dropping it stops the broker and deletes its data.
@@ -39,8 +40,12 @@ impl Broker {
             partitions: plan.partitions,
             names: if plan.is_replicated { &REPLICATED } else { &[NAME] },
         };
-        // Download from outside the broker's namespace, which has no external network.
-        shell::output_of(broker.with_environment(Command::new(launcher()), &["fetch", NAME])).await?;
+
+        // Download the broker and Kafka's tools from outside the broker's namespace, which has no external network.
+        for download in [["fetch", NAME], [TOOL, "java"]] {
+            shell::output_of(broker.with_environment(Command::new(launcher()), &download)).await?;
+        }
+
         shell::output_of(broker.command(&[&["up"], broker.names].concat())).await?;
         Ok(broker)
     }
@@ -76,8 +81,7 @@ impl Broker {
 
     /// Runs one of Kafka's command-line tools and returns its output.
     pub async fn tool(&self, arguments: &[&str]) -> Result<String, ShellError> {
-        let command = format!("{NAME}-tool");
-        shell::output_of(self.command(&[&[command.as_str()], arguments].concat())).await
+        shell::output_of(self.command(&[&[TOOL], arguments].concat())).await
     }
 
     /// Copies the broker's log into `folder`, because the original is deleted along with the broker's data.

@@ -135,9 +135,9 @@ impl Cluster {
                 self.names.set_delay(Duration::ZERO);
             }
             Fault::Silence(machine) => {
-                begins();
                 let count = self.network.silence(machine).await?;
-                journal.note(&format!("{count} connections of {machine} are silent"));
+                journal.note(&format!("{fault}: {count} of them, for good"));
+                return Ok(());
             }
             Fault::CutOneWay { .. }
             | Fault::Cut(..)
