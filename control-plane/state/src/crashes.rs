@@ -2,10 +2,13 @@
 //! the crashes, and the leader measures time with [`CrashTimers`].
 //!
 //! A crash names no cause, so the cause is found by experiment. A connector whose restarted units were on a crashed
-//! worker several times in a row is a *suspect*. Half of the suspects are *withheld*: they get no worker for a short
-//! wait. If a worker crashes meanwhile, they are acquitted, and the running half is divided again. The last suspect is
-//! withheld for longer each time. It becomes FAILED only after no worker crashed for a whole [`CRASH_WINDOW`] without
-//! it, and one crashed with it again.
+//! worker several times in a row is a *suspect*. A suspect *avoids* the worker that crashed last, if another can run
+//! it, so one faulty worker cannot convict it. If only that worker has crashed, nothing else happens.
+//!
+//! Otherwise half of the suspects are *withheld*: they get no worker for a short wait. If a worker crashes meanwhile,
+//! they are acquitted, and the running half is divided again. The last suspect is withheld for longer each time. It
+//! becomes FAILED only after this has happened twice: no worker crashed for a whole [`CRASH_WINDOW`] without it, and
+//! one crashed with it again.
 //!
 //! Every wait ends automatically, because a worker that is killed from outside can look the same.
 
@@ -22,12 +25,14 @@ use crate::{Change, ClusterState, Connector, LiveWorkers};
 pub const CRASH_WINDOW: Duration = Duration::from_secs(30);
 /// The number of consecutive crashes that make a connector a suspect. Fewer do not delay its failover.
 const SUSPECT_AFTER: u32 = 3;
-/// The successive waits of a suspect. The first are short, because most suspects are innocent. The last outlasts
-/// [`CRASH_WINDOW`], so that the suspects that kept running are cleared first.
-const SUSPECT_WAITS: [Duration; 4] = [
+/// The successive waits of a suspect. The first are short, because most suspects are innocent. The long one outlasts
+/// [`CRASH_WINDOW`], so that the suspects that kept running are cleared first. It is repeated, because random kills
+/// often leave one such gap.
+const SUSPECT_WAITS: [Duration; 5] = [
     Duration::from_secs(2),
     Duration::from_secs(4),
     Duration::from_secs(8),
+    Duration::from_secs(32),
     Duration::from_secs(32),
 ];
 /// The successive waits of a FAILED connector. They grow fast, because each retry may cost a worker.
@@ -50,6 +55,8 @@ pub(crate) struct Crashes {
     count: u32,
     /// The addresses of the last crashed workers, oldest first.
     workers: Vec<Arc<str>>,
+    /// The address of the worker that crashed last under the connector as a suspect.
+    pub(crate) avoided: Option<Arc<str>>,
     /// The epoch at which the current run or wait began.
     pub(crate) since: Epoch,
     /// The number of waits that have run out.
@@ -70,10 +77,20 @@ impl Crashes {
         self.workers.push(Arc::clone(worker));
     }
 
-    /// Whether another crash of this worker is probably its own fault: the connector has been acquitted, and no other
-    /// worker has crashed under it since this one.
-    pub(crate) fn points_to_worker(&self, worker: &Arc<str>) -> bool {
-        self.acquittals > 0 && !self.is_suspect() && self.workers.last() == Some(worker)
+    /// Whether the connector has just become a suspect, through the crashes of a single worker. It avoids that worker
+    /// from now on, so a later crash of the same one shows that the planner had no other.
+    pub(crate) fn points_to_worker(&self) -> bool {
+        let mut counted = self.workers.iter().rev().take(SUSPECT_AFTER as usize);
+        self.count == SUSPECT_AFTER && counted.all(|worker| Some(worker) == self.workers.last())
+    }
+
+    /// Drops the evidence against the connector. It still avoids its worker until the window ends.
+    pub(crate) fn clear(&mut self) {
+        *self = Self {
+            avoided: self.avoided.take(),
+            since: self.since,
+            ..Self::default()
+        };
     }
 
     pub(crate) fn is_suspect(&self) -> bool {
@@ -132,6 +149,11 @@ impl Connector {
     /// Whether the connector gets no worker for now, because workers have crashed under it.
     pub fn is_withheld(&self) -> bool {
         self.unit.is_withheld
+    }
+
+    /// Returns the address of a worker that gets the connector's units only if no other can run them.
+    pub(crate) fn avoided_worker(&self) -> Option<&str> {
+        self.crashes.as_ref()?.avoided.as_deref()
     }
 }
 

@@ -144,7 +144,11 @@ impl ClusterState {
         }
 
         connector.target = target;
-        connector.retry(epoch);
+        // A paused task starts too, and would crash another worker.
+        if target != TargetState::Paused {
+            connector.retry(epoch);
+        }
+
         let tasks = match target {
             // As in Kafka Connect, a stopped connector has no tasks.
             TargetState::Stopped => std::mem::take(&mut connector.tasks),

@@ -12,25 +12,16 @@ use super::units::mark_unassigned;
 use crate::crashes::Crashes;
 use crate::{ClusterState, Connector, Unit, UnitStatus, previous_release};
 
-/// What happens to the units of a crashed worker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Recovery {
-    /// They move to other workers.
-    Failover,
-    /// The worker's next process takes them.
-    InPlace,
-}
-
 impl ClusterState {
     /// Records that a registered worker's process has died. Call this before its units are freed or restarted.
-    pub(super) fn note_crash(&mut self, worker: &WorkerId, recovery: Recovery) -> Vec<Happened> {
+    pub(super) fn note_crash(&mut self, worker: &WorkerId) -> Vec<Happened> {
         // The nodes of the previous release would not apply any of this.
         if self.protocol() == previous_release::PROTOCOL || self.was_stopping(worker) {
             return Vec::new();
         }
 
         let address = Arc::clone(&self.tables.workers[worker].address);
-        let candidates = self.possible_causes(worker, recovery);
+        let candidates = self.possible_causes(worker);
         let (_, epoch) = self.next();
 
         // If there are suspects, the crash counts only against them.
@@ -43,12 +34,21 @@ impl ClusterState {
                 crashes.count(epoch);
             }
             if crashes.is_suspect() {
+                crashes.avoided = Some(Arc::clone(&address));
                 suspects.push(name);
             }
         }
 
         self.review_waiting_suspects(!suspects.is_empty());
+        suspects.retain(|name| !self.can_try_other_worker(name, worker));
         self.divide_suspects(&suspects, &address)
+    }
+
+    /// Whether a suspect should move instead of waiting, because the worker may be the faulty one.
+    fn can_try_other_worker(&self, name: &ConnectorName, worker: &WorkerId) -> bool {
+        let connector = &self.tables.connectors[name];
+        connector.crashes.as_ref().is_some_and(Crashes::points_to_worker)
+            && self.obstacle(connector, Some(worker)).is_none()
     }
 
     /// Reconsiders the withheld suspects after a crash that none of them has caused.
@@ -80,10 +80,10 @@ impl ClusterState {
     }
 
     /// Returns the connectors that may have caused a crash. Those that started last come first.
-    fn possible_causes(&self, worker: &WorkerId, recovery: Recovery) -> Vec<ConnectorName> {
+    fn possible_causes(&self, worker: &WorkerId) -> Vec<ConnectorName> {
         let held = self.index.held(worker).iter();
         let names: BTreeSet<&ConnectorName> = held
-            .filter(|id| self.may_have_caused_crash(id, worker, recovery))
+            .filter(|id| self.may_have_caused_crash(id))
             .map(UnitId::connector_name)
             .collect();
 
@@ -95,22 +95,16 @@ impl ClusterState {
         names
     }
 
-    fn may_have_caused_crash(&self, id: &UnitId, worker: &WorkerId, recovery: Recovery) -> bool {
+    fn may_have_caused_crash(&self, id: &UnitId) -> bool {
         let connector = &self.tables.connectors[id.connector_name()];
-        if connector.target != TargetState::Running {
+        // A paused task still starts and reads ahead.
+        if connector.target == TargetState::Stopped {
             return false;
         }
-        let Some(crashes) = &connector.crashes else {
-            return true;
-        };
 
         // Workers that die together count once, so the unit must have started after the last crash.
-        let has_restarted = self.unit(id).is_some_and(|unit| unit.epoch >= crashes.since);
-        // A faulty worker gets its share of the units again each time that it returns.
-        let is_faulty_worker = recovery == Recovery::Failover
-            && crashes.points_to_worker(&self.tables.workers[worker].address)
-            && self.obstacle(connector, Some(worker)).is_none();
-        has_restarted && !is_faulty_worker
+        let crashes = connector.crashes.as_ref();
+        crashes.is_none_or(|crashes| self.unit(id).is_some_and(|unit| unit.epoch >= crashes.since))
     }
 
     /// Withholds the second half of the suspects, or the only one.
@@ -188,6 +182,10 @@ impl ClusterState {
             if connector.unit.is_withheld {
                 crashes.waits += 1;
             } else {
+                // The avoided worker gets its share of the units again.
+                for worker in self.tables.workers.values_mut() {
+                    worker.settled &= crashes.avoided.as_ref() != Some(&worker.address);
+                }
                 connector.crashes = None;
             }
             connector.retry(epoch);
@@ -196,14 +194,15 @@ impl ClusterState {
         effect
     }
 
-    /// Forgets the crashes of a source that has committed new offsets, because it is not stuck. With several tasks,
+    /// Clears the count of a source that has committed new offsets, because it is not stuck. With several tasks,
     /// another one could be.
     pub(super) fn note_progress(&mut self, name: &ConnectorName) {
         if let Some(connector) = self.tables.connectors.get_mut(name)
             && let [task] = &connector.tasks[..]
             && !task.unit.is_withheld
+            && let Some(crashes) = &mut connector.crashes
         {
-            connector.crashes = None;
+            crashes.clear();
         }
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use towpath_types::{Epoch, ProcessId, UnitId, WorkerId};
 
-use super::crashes::Recovery;
 use super::events::Happened;
 use super::units::mark_unassigned;
 use super::{Effect, Handled};
@@ -54,7 +53,7 @@ impl ClusterState {
 
         let mut happened = Vec::from_iter(has_joined.then_some(Happened::WorkerJoined));
         if has_crashed {
-            happened.extend(self.note_crash(id, Recovery::InPlace));
+            happened.extend(self.note_crash(id));
         }
 
         self.tables.workers.insert(id.clone(), worker);
@@ -176,7 +175,7 @@ impl ClusterState {
     pub(super) fn remove_worker(&mut self, from: &Reporter, reason: RemovalReason) -> Handled {
         self.reporting_worker(from)?;
         let happened = match reason {
-            RemovalReason::Crashed => self.note_crash(&from.worker, Recovery::Failover),
+            RemovalReason::Crashed => self.note_crash(&from.worker),
             RemovalReason::LeaseExpired | RemovalReason::Left => Vec::new(),
         };
         let worker = self.tables.workers.remove(&from.worker);

@@ -16,6 +16,10 @@ pub(super) const WEIGHT_PER_POINT: u64 = 1_000;
 /// Orders workers from the least loaded: by the load of one kind of unit, then by all units, then by index.
 type LoadKey = (u64, usize, usize);
 
+/// A connector's plugin class, its selector, whether it runs in Java, whether it is an ordered copy, and the worker
+/// that it avoids.
+type ClassKey<'a> = (&'a str, &'a str, bool, bool, Option<&'a str>);
+
 /// The kind of a unit. Connector instances and tasks are balanced separately, because an instance costs much less than
 /// a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,9 +90,8 @@ pub(super) struct Board<'a> {
     workers: Vec<&'a WorkerId>,
     placed: Vec<PlacedUnits>,
     numbers: BTreeMap<&'a WorkerId, usize>,
-    /// Placement class numbers. The key is a connector's plugin class, its selector, whether it runs in Java, and
-    /// whether it is an ordered copy.
-    classes: BTreeMap<(&'a str, &'a str, bool, bool), usize>,
+    /// Placement class numbers.
+    classes: BTreeMap<ClassKey<'a>, usize>,
     /// Whether a worker can run a placement class, indexed as `[class][worker]`.
     can_run: Vec<Vec<bool>>,
     /// The placement class of each connector, by rank.
@@ -147,15 +150,25 @@ impl<'a> Board<'a> {
             connector.selector(),
             connector.runs_in_java(),
             connector.config.is_ordered_copy(),
+            connector.avoided_worker(),
         );
         if let Some(number) = self.classes.get(&class) {
             return *number;
         }
+
         let needs = Needs::for_connector(connector);
-        let can_run = self
-            .workers
-            .iter()
-            .map(|id| needs.are_met_by(&self.state.workers()[*id]));
+        let workers = self.workers.iter().map(|id| &self.state.workers()[*id]);
+        let is_preferred = |worker: &Worker| {
+            needs.are_met_by(worker) && connector.avoided_worker() != Some(&*worker.address)
+        };
+        let has_preferred = workers.clone().any(is_preferred);
+        let can_run = workers.map(|worker| {
+            if has_preferred {
+                is_preferred(worker)
+            } else {
+                needs.are_met_by(worker)
+            }
+        });
         self.can_run.push(can_run.collect());
         self.classes.insert(class, self.can_run.len() - 1);
         self.can_run.len() - 1

@@ -19,7 +19,7 @@ pub(super) struct UnitInventory<'a> {
     pub(super) pinned_elsewhere: Vec<Wanted<'a>>,
     /// The ranks of the connectors with no task on an unresponsive or draining worker.
     pub(super) complete: Vec<usize>,
-    /// Units held by a worker that cannot run them.
+    /// Units held by a worker that cannot run them, or that their connector avoids after crashes.
     pub(super) misplaced: Vec<Wanted<'a>>,
     /// Units held by a draining worker.
     pub(super) draining: Vec<Wanted<'a>>,

@@ -28,6 +28,8 @@ struct World {
     detection: Detection,
     /// The connectors whose task 0 crashes its worker, each with the seconds that this takes.
     culprits: BTreeMap<String, u64>,
+    /// A worker that crashes a second after it gets any unit, but survives while idle.
+    faulty_worker: Option<WorkerId>,
     started: BTreeMap<(UnitId, Epoch), u64>,
     /// When each dead worker returns.
     returns: BTreeMap<String, u64>,
@@ -44,6 +46,7 @@ impl World {
             now: 0,
             detection,
             culprits: BTreeMap::new(),
+            faulty_worker: None,
             started: BTreeMap::new(),
             returns: BTreeMap::new(),
             processes: 0,
@@ -98,6 +101,12 @@ impl World {
     fn tick(&mut self) {
         self.now += 1;
         let now = self.now;
+        if let Some(worker) = self.faulty_worker.clone()
+            && !self.cluster.state.units_of(&worker).is_empty()
+        {
+            self.crash(worker.as_str());
+        }
+
         let due: Vec<_> = self.returns.extract_if(.., |_, at| *at <= now).collect();
         for (worker, _) in due {
             self.start(&worker);
@@ -183,6 +192,8 @@ fn only_the_connector_that_crashes_workers_fails() {
     let clusters = [
         (1, Detection::Restart),
         (1, Detection::Removal(40)),
+        (2, Detection::Restart),
+        (2, Detection::Removal(1)),
         (3, Detection::Restart),
         (3, Detection::Removal(1)),
         (3, Detection::Removal(40)),
@@ -194,8 +205,8 @@ fn only_the_connector_that_crashes_workers_fails() {
                 world.culprits.insert(culprit.to_owned(), seconds);
                 world.run_until_failed();
 
-                // Seven crashes confirm the culprit, and each halving of the suspects takes at most two more.
-                let most = 7 + 2 * connectors.ilog2() as usize;
+                // Nine crashes confirm the culprit, and each halving of the suspects takes at most two more.
+                let most = 9 + 2 * connectors.ilog2() as usize;
                 let case = format!("{workers} {detection:?} {connectors} {culprit} {seconds}");
                 assert!(world.crashes <= most, "{} crashes: {case}", world.crashes);
             }
@@ -350,18 +361,81 @@ fn workers_that_die_together_count_once() {
 }
 
 #[test]
-fn one_faulty_worker_fails_no_connector_and_soon_delays_none() {
-    let mut world = World::new(3, 2, 6, Detection::Removal(1));
-    for _ in 0..12 {
+fn worker_that_dies_under_any_unit_delays_no_connector() {
+    for detection in [Detection::Restart, Detection::Removal(2)] {
+        for (workers, connectors, tasks) in [(2, 1, 4), (2, 8, 1), (3, 2, 6)] {
+            let mut world = World::new(workers, connectors, tasks, detection);
+            world.faulty_worker = Some(WorkerId::new("w1"));
+            for _ in 0..300 {
+                world.tick();
+                assert_eq!(world.not_running(), NONE, "{detection:?} {workers} {connectors}");
+            }
+            assert!(world.crashes >= 3);
+        }
+    }
+}
+
+#[test]
+fn faulty_worker_and_one_unrelated_crash_fail_no_connector() {
+    for detection in [Detection::Restart, Detection::Removal(2)] {
+        for seconds in 0..12 {
+            let mut world = World::new(2, 1, 4, detection);
+            world.faulty_worker = Some(WorkerId::new("w1"));
+            world.run(seconds);
+            world.crash("w0");
+            for _ in 0..200 {
+                world.tick();
+                assert_eq!(world.failed(), NONE, "{detection:?} {seconds}");
+            }
+        }
+    }
+}
+
+#[test]
+fn worker_that_keeps_crashing_is_avoided_and_gets_its_share_later() {
+    for detection in [Detection::Restart, Detection::Removal(1)] {
+        let mut world = World::new(2, 1, 4, detection);
+        let worker = WorkerId::new("w1");
+        for _ in 0..3 {
+            world.crash("w1");
+            world.run(2);
+        }
+        assert_eq!(world.cluster.state.units_of(&worker).len(), 0, "{detection:?}");
+
+        world.run(31);
+        assert_eq!(world.cluster.state.units_of(&worker).len(), 2, "{detection:?}");
+    }
+}
+
+#[test]
+fn paused_connector_that_crashes_workers_fails() {
+    let mut world = World::new(1, 1, 1, Detection::Restart);
+    world.cluster.target("c0", TargetState::Paused);
+    world.culprits.insert("c0".to_owned(), 1);
+    world.run_until_failed();
+}
+
+#[test]
+fn failed_connector_is_retried_by_a_resume_but_not_by_a_pause() {
+    let mut world = World::with_failed_culprit();
+    let before = world.crashes;
+    world.cluster.target("c0", TargetState::Paused);
+    world.run(30);
+    assert_eq!(world.crashes, before);
+    assert_eq!(world.failed(), ["c0"]);
+
+    world.cluster.target("c0", TargetState::Running);
+    world.cluster.settle();
+    assert_eq!(world.not_running(), NONE);
+}
+
+#[test]
+fn one_long_gap_between_kills_fails_nothing() {
+    let mut world = World::new(1, 1, 1, Detection::Restart);
+    for gap in [1, 1, 1, 10, 10, 10, 40] {
+        world.run(gap);
         world.crash("w0");
         assert_eq!(world.failed(), NONE);
-        world.run(5);
-    }
-
-    for _ in 0..10 {
-        world.crash("w0");
-        assert_eq!(world.not_running(), NONE);
-        world.run(5);
     }
 }
 
