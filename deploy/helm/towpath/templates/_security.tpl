@@ -67,6 +67,9 @@ accessSecret: {{ $own.accessSecret | default (empty $own.access | ternary "" (pr
 {{- if and $own.nodeSecret (.Values.backups).schedule (not .Values.backups.secret) }}
 {{- fail "set `backups.secret`: with `security.nodeSecret`, backups need an admin's certificate from your CA" }}
 {{- end }}
+{{- if and $security.isGenerated (.Values.backups).secret }}
+{{- fail "remove `backups.secret`: without `security.nodeSecret`, the nodes trust only the generated CA, and backups get a certificate from it" }}
+{{- end }}
 {{- if and $own.access $own.accessSecret }}
 {{- fail "set `security.access` or `security.accessSecret`, not both" }}
 {{- end }}

@@ -64,11 +64,12 @@ under `helm template`, so that only `helm upgrade` is checked.
 {{- $workers := index . 2 }}
 {{- if eq $nodes "plain" -}}
 this release runs without TLS, and pods with TLS could not talk to it. Nothing has been changed.
-To turn on TLS and logins without downtime, upgrade three times, and let each rollout finish (`--wait`):
-  1. with --set security.migrationStep=1: the nodes speak both TLS and plain text
+First upgrade with --reuse-values --set image=NEW_IMAGE,security.enabled=false, where NEW_IMAGE is this chart's version.
+Stop there to stay without TLS and logins. To turn them on without downtime, upgrade three more times, and let each
+rollout finish (`--reuse-values --wait`):
+  1. with --set security.enabled=true,security.migrationStep=1: the nodes speak both TLS and plain text
   2. with --set security.migrationStep=2: the workers use TLS; now move your own clients and workers to TLS
   3. with --set security.migrationStep=3, which is the default: the nodes require TLS and a login
-To stay without TLS and logins, upgrade with --set security.enabled=false
 {{- else if eq (first .).nodes "tls" -}}
 the workers do not use TLS yet. Upgrade with --set security.migrationStep=2 first, and let the rollout finish
 {{- else -}}

@@ -1,4 +1,7 @@
 {{- if (.Values.backups).schedule }}
+{{- if gt (len .Release.Name) 45 }}
+{{- fail "the release's name is too long for the backups' CronJob: use at most 45 characters, or remove `backups.schedule`" }}
+{{- end }}
 {{- $backup := list . "backup" }}
 {{- $own := .Values.backups }}
 {{- $hasTls := eq (include "towpath.security" . | fromYaml).clients "tls" }}

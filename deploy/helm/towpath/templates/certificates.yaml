@@ -3,7 +3,7 @@
 {{- $name := print .Release.Name "-certificates" }}
 {{- $component := list . "certificate" }}
 {{- $secrets := list }}
-{{- range list "ca" "admin" "node-tls" "worker-tls" "backup-tls" }}
+{{- range list "ca" "admin" "node-tls" "worker-tls" "backup-tls" "trust" }}
 {{- $secrets = append $secrets (print $.Release.Name "-" .) }}
 {{- end }}
 {{- range $secrets }}

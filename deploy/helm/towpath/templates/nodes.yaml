@@ -1,6 +1,10 @@
 {{- $node := list . "node" }}
 {{- $security := include "towpath.security" . | fromYaml }}
 {{- $hasTls := ne $security.nodes "plain" }}
+{{- /* Kubernetes adds 11 characters to the name of a StatefulSet or a CronJob, for labels of at most 63. */}}
+{{- if gt (len .Release.Name) 47 }}
+{{- fail "the release's name is too long for the nodes' pods: use at most 47 characters, or 45 with backups" }}
+{{- end }}
 {{- include "towpath.checkSecurity" . }}
 {{- include "towpath.checkUpgrade" . }}
 {{- $restoreVolume := (.Values.restore).volume }}
