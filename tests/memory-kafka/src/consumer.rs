@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
-    AssignedTopic, BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer,
+    AssignedTopic, BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, CoordinatorOutage, GroupConsumer,
 };
 
 use super::Shared;
@@ -78,7 +78,7 @@ impl MemoryConsumer {
     fn look(&mut self, batch: &mut Vec<ConsumedRecord>) -> Option<ConsumerEvent> {
         let mut state = self.shared.lock();
         if !self.assignment_is_open {
-            let may_join = self.positions.is_empty() && !state.coordinator_is_down;
+            let may_join = self.positions.is_empty() && state.coordinator_down_since.is_none();
             return may_join.then(|| ConsumerEvent::Assigned(self.topics.clone()));
         }
         if state.expired_sessions > self.expired_sessions_seen {
@@ -245,7 +245,7 @@ impl GroupConsumer for MemoryConsumer {
 
     async fn commit(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {
         let mut state = self.shared.lock();
-        if state.commits_fail || state.coordinator_is_down {
+        if state.commits_fail || state.coordinator_down_since.is_some() {
             return Err(ClientError::Retriable("the coordinator is away".to_owned()));
         }
         state
@@ -278,8 +278,13 @@ impl GroupConsumer for MemoryConsumer {
         Some(AssignedTopic { id, partitions: 1 })
     }
 
-    fn is_coordinator_unreachable(&self) -> bool {
-        self.shared.lock().coordinator_is_down
+    fn coordinator_outage(&self) -> Option<CoordinatorOutage> {
+        let state = self.shared.lock();
+        Some(CoordinatorOutage {
+            elapsed: state.coordinator_down_since?.elapsed(),
+            session_timeout: Duration::from_secs(45),
+            has_lost_partitions: state.expired_sessions > self.expired_sessions_seen,
+        })
     }
 
     fn last_committed(&self, partition: &TopicPartition) -> Option<i64> {

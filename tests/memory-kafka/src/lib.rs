@@ -66,8 +66,8 @@ struct State {
     groups_are_in_use: bool,
     /// Incremented to revoke all partitions from all consumers once.
     revocations: u64,
-    /// Consumers cannot reach their coordinator, so they cannot commit or join.
-    coordinator_is_down: bool,
+    /// Set while consumers cannot reach their coordinator, so they cannot commit or join.
+    coordinator_down_since: Option<tokio::time::Instant>,
     /// Incremented to make all consumers lose their partitions once.
     expired_sessions: u64,
     /// The generation of every group.
@@ -212,9 +212,15 @@ impl MemoryKafka {
         self.change(|state| state.revocations += 1);
     }
 
-    /// Starts or ends an outage of the group coordinator.
+    /// Starts or ends an outage of the group coordinator. Sessions last 45 seconds, but only
+    /// [`Self::expire_sessions`] ends them.
     pub fn stop_coordinator(&self, is_down: bool) {
-        self.change(|state| state.coordinator_is_down = is_down);
+        self.change(|state| {
+            let since = state
+                .coordinator_down_since
+                .unwrap_or_else(tokio::time::Instant::now);
+            state.coordinator_down_since = is_down.then_some(since);
+        });
     }
 
     /// Makes all consumers lose their partitions. They get them back this many generations later.

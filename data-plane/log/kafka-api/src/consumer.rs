@@ -12,6 +12,17 @@ use crate::{
     LostRecords, SinkPosition,
 };
 
+/// A period in which a consumer's group coordinator is unreachable or silent.
+#[derive(Clone, Copy, Debug)]
+pub struct CoordinatorOutage {
+    /// A lower bound for its duration so far.
+    pub elapsed: Duration,
+    /// The duration after which the group reassigns the consumer's partitions.
+    pub session_timeout: Duration,
+    /// Whether the consumer has lost its partitions, even if no poll has returned [`ConsumerEvent::Lost`] yet.
+    pub has_lost_partitions: bool,
+}
+
 /// The consumer of one sink task, which is a member of the connector's consumer group.
 #[async_trait]
 pub trait GroupConsumer: Send {
@@ -183,9 +194,9 @@ pub trait GroupConsumer: Send {
         None
     }
 
-    /// Whether the group's coordinator is unreachable or silent, so that the consumer may lose its partitions.
-    fn is_coordinator_unreachable(&self) -> bool {
-        false
+    /// Returns the outage that is in progress as of the last poll, if any.
+    fn coordinator_outage(&self) -> Option<CoordinatorOutage> {
+        None
     }
 
     /// Explains the last [`ConsumerEvent::Lost`].

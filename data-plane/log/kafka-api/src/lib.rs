@@ -20,7 +20,7 @@ use towpath_connect::source::Position;
 use towpath_connect::{ConfigMap, TimestampType, Topic, TopicPartition, TopicPartitionOffsets};
 
 pub use client_keys::Client;
-pub use consumer::GroupConsumer;
+pub use consumer::{CoordinatorOutage, GroupConsumer};
 pub use headers::RawHeaders;
 pub use inputs::{AssignedTopic, LossCause, LostRecords, SinkPosition, Subscription};
 pub use reader::{GroupReader, Mark, OffsetRanges, ReadAs, TopicReader};

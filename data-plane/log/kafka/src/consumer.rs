@@ -31,7 +31,7 @@ use towpath_connect::sink::ConsumerGroup;
 use towpath_connect::{Finding, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
     AssignedTopic, BatchLimit, ClientError, ClientIdentity, ConnectionFailure, ConsumedRecord, ConsumerEvent,
-    GroupConsumer, LostRecords, SinkPosition, Subscription,
+    CoordinatorOutage, GroupConsumer, LostRecords, SinkPosition, Subscription,
 };
 use towpath_librdkafka::{BatchConsumer, ConsumerError, GroupEvent};
 
@@ -53,7 +53,7 @@ use crate::config::{LocalSettings, Translated};
 use crate::coverage::GroupCheck;
 use crate::membership::{InstanceId, OnClose};
 use crate::outage::{ConnectionState, Outages};
-use crate::statistics::ClientStats;
+use crate::statistics::{ClientStats, ReportedOutage};
 use crate::subscription::{Change, DESCRIBE_INTERVAL, SubscriptionWatcher};
 
 /// How long `close` waits to leave the group before finishing in the background. Equals a task's graceful shutdown
@@ -63,6 +63,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const COMMITTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// librdkafka's default for `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL_MS: u64 = 300_000;
+/// The default for `session.timeout.ms`, and the brokers' default with `group.protocol=consumer`.
+const SESSION_TIMEOUT_MS: u64 = 45_000;
 /// The minimum number of polls per `max.poll.interval.ms`, so that an idle consumer stays in its group.
 const POLLS_IN_INTERVAL: u64 = 3;
 
@@ -81,6 +83,7 @@ pub(crate) struct TaskConsumer {
     reset: Reset,
     api_timeout: Duration,
     longest_wait: Duration,
+    session_timeout: Duration,
     /// `allow.auto.create.topics`.
     may_create_topics: bool,
     stats: Arc<ClientStats>,
@@ -115,11 +118,9 @@ impl TaskConsumer {
             .map_err(from_consumer_error)?;
 
         let check = GroupCheck::new(librdkafka.get("group.instance.id").is_some());
-        let interval = librdkafka
-            .get("max.poll.interval.ms")
-            .and_then(|millis| millis.parse().ok());
-        let longest_wait =
-            Duration::from_millis(interval.unwrap_or(MAX_POLL_INTERVAL_MS) / POLLS_IN_INTERVAL);
+        let millis = |key: &str| librdkafka.get(key).and_then(|millis| millis.parse::<u64>().ok());
+        let interval = millis("max.poll.interval.ms").unwrap_or(MAX_POLL_INTERVAL_MS);
+        let session = millis("session.timeout.ms").unwrap_or(SESSION_TIMEOUT_MS);
         let servers = librdkafka.get("bootstrap.servers").unwrap_or_default();
 
         Ok(Self {
@@ -133,7 +134,8 @@ impl TaskConsumer {
             polled_at: Instant::now(),
             reset: Reset::new(librdkafka.get("auto.offset.reset"), &local),
             api_timeout: local.api_timeout,
-            longest_wait,
+            longest_wait: Duration::from_millis(interval / POLLS_IN_INTERVAL),
+            session_timeout: Duration::from_millis(session),
             may_create_topics: librdkafka.get("allow.auto.create.topics") == Some("true"),
             stats,
             identity: librdkafka.identity(),
@@ -476,9 +478,14 @@ impl GroupConsumer for TaskConsumer {
         self.failures.connection().connection_failure()
     }
 
-    fn is_coordinator_unreachable(&self) -> bool {
-        let unavailable = self.stats.unavailable();
-        !self.failures.is_reachable() || unavailable.coordinator || unavailable.is_coordinator_silent
+    fn coordinator_outage(&self) -> Option<CoordinatorOutage> {
+        let disconnected = self.connection_failure().map(|failure| failure.since.elapsed());
+        let reported = self.stats.unavailable().outage.map(ReportedOutage::elapsed);
+        Some(CoordinatorOutage {
+            elapsed: disconnected.max(reported)?,
+            session_timeout: self.session_timeout,
+            has_lost_partitions: self.client.if_open().is_none_or(BatchConsumer::is_lost),
+        })
     }
 
     fn lost_reason(&self) -> String {
@@ -487,7 +494,7 @@ impl GroupConsumer for TaskConsumer {
             "the task did not poll its consumer within `max.poll.interval.ms`".to_owned()
         } else if let Some(failure) = self.connection_failure() {
             format!("{expired}: {}", failure.reason)
-        } else if self.is_coordinator_unreachable() {
+        } else if self.coordinator_outage().is_some() {
             expired.to_owned()
         } else {
             "the task's session has expired, or its consumer group has rebalanced without it".to_owned()

@@ -6,6 +6,7 @@ mod tests;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use towpath_kafka_api::{ClientOwner, ClientStatistics, RoleStatistics};
 use towpath_librdkafka::{BufferUsage, Listener, TopicPartition};
@@ -46,8 +47,33 @@ pub(crate) struct Unavailable {
     /// An assigned partition that has no leader.
     pub(crate) leaderless: Option<TopicPartition>,
     pub(crate) coordinator: bool,
-    /// Whether the coordinator is connected, but its response is overdue.
-    pub(crate) is_coordinator_silent: bool,
+    /// Set if the coordinator is disconnected, or its response is overdue.
+    pub(crate) outage: Option<ReportedOutage>,
+}
+
+/// An outage of a group coordinator. It is measured on the reports' clock, because they queue up between polls.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReportedOutage {
+    began_at_us: f64,
+    reported_at_us: f64,
+    received_at: Instant,
+}
+
+impl ReportedOutage {
+    pub(crate) fn elapsed(self) -> Duration {
+        let reported = Duration::try_from_secs_f64((self.reported_at_us - self.began_at_us) / 1e6);
+        reported.unwrap_or_default() + self.received_at.elapsed()
+    }
+}
+
+impl Unavailable {
+    /// Applies the next report. An outage that continues keeps its start.
+    fn update(&mut self, mut next: Self) {
+        if let (Some(earlier), Some(outage)) = (self.outage, &mut next.outage) {
+            outage.began_at_us = outage.began_at_us.min(earlier.began_at_us);
+        }
+        *self = next;
+    }
 }
 
 /// Facts about a client that librdkafka's statistics omit or report unreliably.
@@ -211,7 +237,7 @@ impl Listener for ClientStats {
         match read {
             Ok((new, unavailable)) => {
                 *self.lock() = Some(Arc::new(new));
-                *self.unavailable() = unavailable;
+                self.unavailable().update(unavailable);
             }
             Err(error) => {
                 tracing::debug!(client = %self.info.client_id, %error, "could not parse the statistics of a Kafka client");

@@ -82,8 +82,8 @@ struct SinkLoop {
     throttle: Throttle,
     side_output: SideOutput,
     commit_due_at: Instant,
-    /// The earliest time of the next flush that an unreachable coordinator causes.
-    early_flush_at: Instant,
+    /// Whether the current outage of the group's coordinator has caused a flush.
+    has_flushed_in_outage: bool,
     resumption: Resumption,
     saved_offsets: SavedOffsets,
     topics: ActiveTopics,
@@ -158,7 +158,7 @@ async fn run_once(
         side_output: SideOutput::new(context, &start, &policy, dead_letters),
         policy,
         commit_due_at: Instant::now() + environment.settings.offset_flush_interval,
-        early_flush_at: Instant::now(),
+        has_flushed_in_outage: false,
         resumption: Resumption::new(context, owner.clone(), &start.config),
         saved_offsets: SavedOffsets::new(context, owner),
         topics: ActiveTopics::default(),
@@ -236,7 +236,7 @@ impl SinkLoop {
             // Apply any seek or pause that `pre_commit` requested before consuming more records.
             self.apply_requests().await?;
         }
-        self.flush_if_unreachable().await
+        self.flush_before_session_ends().await
     }
 
     /// Reports lost records and readiness on every call, and the other findings periodically.

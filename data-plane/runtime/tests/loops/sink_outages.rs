@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::time::sleep;
 use towpath_connect::ConnectorError;
 
 use crate::harness::Harness;
@@ -17,6 +18,7 @@ async fn start(name: &'static str, extra: &[(&str, &str)], prepare: fn(&Harness)
         harness.kafka.append("in", value);
     }
 
+    harness.script.with(|s| s.keeps_contexts = true);
     prepare(&harness);
     harness.start_sink_with(extra);
     harness
@@ -34,6 +36,11 @@ async fn await_event(harness: &Harness, event: &str) {
     harness
         .until(event, |h| h.events().iter().any(|seen| seen == event))
         .await;
+}
+
+fn request_commit(harness: &Harness) {
+    let context = harness.script.with(|s| s.sink_context.clone());
+    context.unwrap().request_commit();
 }
 
 /// Stops the coordinator, until the task has flushed and then lost its partition.
@@ -106,9 +113,77 @@ async fn later_pre_commit_can_withdraw_an_offset() {
         s.written_up_to = Some(1);
         s.events.clear();
     });
+    request_commit(&harness);
 
     lose_partition(&harness, 2).await;
     assert_eq!(recover(harness).await, "b c d z");
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_outage_causes_no_flush() {
+    let harness = start("outage-short", &[], |_| {}).await;
+    for _ in 0..3 {
+        harness.kafka.stop_coordinator(true);
+        sleep(Duration::from_secs(25)).await;
+        harness.kafka.stop_coordinator(false);
+    }
+
+    assert_eq!(harness.events(), [""; 0]);
+    assert_eq!(recover(harness).await, "b c d z");
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_causes_one_flush_even_while_records_flow() {
+    let harness = start("outage-flowing", &[], |_| {}).await;
+    harness.kafka.stop_coordinator(true);
+    for _ in 0..60 {
+        harness.kafka.append("in", "e");
+        sleep(Duration::from_secs(1)).await;
+    }
+
+    let flushes = harness.events().into_iter().filter(|event| event == "pre_commit");
+    assert_eq!(flushes.count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_flush_keeps_what_an_earlier_one_confirmed() {
+    let harness = start("outage-second-flush", &[], |_| {}).await;
+    harness.kafka.stop_coordinator(true);
+    await_event(&harness, "pre_commit").await;
+    harness.kafka.append("in", "e");
+    await_event(&harness, "put e").await;
+
+    let error = ConnectorError::retriable("flush failed");
+    harness.script.with(|s| s.pre_commit_errors.push(error));
+    request_commit(&harness);
+    harness
+        .until("the rewind", |h| h.taken().ends_with("b c d e e"))
+        .await;
+
+    lose_partition(&harness, 2).await;
+    assert_eq!(recover(harness).await, "e z");
+}
+
+#[tokio::test(start_paused = true)]
+async fn put_that_outlasts_the_session_is_not_followed_by_a_flush() {
+    // The consumer may know of the loss before the session timeout, or only after it.
+    for (name, seconds, is_known) in [("outage-put-lost", 35, true), ("outage-put-expired", 50, false)] {
+        let harness = start(name, &[], |_| {}).await;
+        harness
+            .script
+            .with(|s| s.put_duration = Duration::from_secs(seconds));
+        harness.kafka.stop_coordinator(true);
+        harness.kafka.append("in", "e");
+        sleep(Duration::from_secs(10)).await;
+
+        if !is_known {
+            sleep(Duration::from_secs(seconds)).await;
+        }
+        harness.kafka.expire_sessions(2);
+        await_event(&harness, "close 1").await;
+
+        assert_eq!(harness.events(), ["put e", "close 1"], "{name}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, LazyLock};
+use std::time::Instant;
 
 use serde::Deserialize;
 use towpath_kafka_api::{
@@ -10,7 +11,7 @@ use towpath_kafka_api::{
 };
 use towpath_librdkafka::{BufferUsage, TopicPartition};
 
-use super::{ClientInfo, Unavailable};
+use super::{ClientInfo, ReportedOutage, Unavailable};
 
 static LIBRARY: LazyLock<Arc<str>> = LazyLock::new(|| rdkafka::util::get_rdkafka_version().1.into());
 
@@ -115,6 +116,8 @@ struct Partition {
 struct Group {
     /// `up` while the consumer is connected to its coordinator.
     state: String,
+    #[serde(default)]
+    join_state: String,
     /// Milliseconds since the last rebalance.
     rebalance_age: f64,
     rebalance_cnt: f64,
@@ -139,12 +142,28 @@ impl Client {
                 partition: found.partition,
             })
         });
-        let is_silent = |broker: &Broker| broker.waitresp_cnt > 0.0 && broker.rxidle > MAX_SILENCE_MICROS;
+
+        let is_disconnected = self.cgrp.as_ref().is_some_and(|group| group.state != "up");
+        let lasted_us = self.coordinator_silence_us().or(is_disconnected.then_some(0.0));
         Unavailable {
             leaderless,
-            is_coordinator_silent: self.brokers.get("GroupCoordinator").is_some_and(is_silent),
-            coordinator: self.cgrp.as_ref().is_some_and(|group| group.state != "up"),
+            coordinator: is_disconnected,
+            outage: lasted_us.map(|lasted_us| ReportedOutage {
+                began_at_us: self.ts - lasted_us,
+                reported_at_us: self.ts,
+                received_at: Instant::now(),
+            }),
         }
+    }
+
+    /// Returns the time since the coordinator's last response, if the next one is overdue.
+    fn coordinator_silence_us(&self) -> Option<f64> {
+        // In a rebalance, the coordinator responds only when the other members are ready.
+        if matches!(self.cgrp.as_ref()?.join_state.as_str(), "wait-join" | "wait-sync") {
+            return None;
+        }
+        let broker = self.brokers.get("GroupCoordinator")?;
+        (broker.waitresp_cnt > 0.0 && broker.rxidle > MAX_SILENCE_MICROS).then_some(broker.rxidle)
     }
 
     /// Adds the connections and partitions of a producer's additional client, under keys of their own.
@@ -507,4 +526,43 @@ fn as_number(count: u64) -> f64 {
 #[expect(clippy::cast_precision_loss, reason = "milliseconds since 1970 fit")]
 fn seconds_of(millis: i64) -> f64 {
     millis as f64 / 1_000.0
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A report at `seconds`, from a consumer that has waited for its coordinator for `silent` seconds.
+    fn report(seconds: f64, (state, join_state): (&str, &str), silent: f64) -> Unavailable {
+        let window = json!({"max": 0, "sum": 0, "cnt": 0});
+        let client = json!({
+            "ts": seconds * MICROS_IN_SECOND, "age": 0, "topics": {},
+            "brokers": {"GroupCoordinator": {
+                "nodeid": -1, "nodename": "", "source": "logical", "state": "UP", "waitresp_cnt": 1,
+                "tx": 0, "txbytes": 0, "rx": 0, "rxbytes": 0, "rxidle": silent * MICROS_IN_SECOND,
+                "wakeups": 0, "disconnects": 0, "int_latency": window, "rtt": window, "throttle": window, "req": {},
+            }},
+            "cgrp": {
+                "state": state, "join_state": join_state, "rebalance_age": 0, "rebalance_cnt": 0, "assignment_size": 1,
+            },
+        });
+        serde_json::from_value::<Client>(client).unwrap().unavailable()
+    }
+
+    #[test]
+    fn coordinator_outage_lasts_from_its_last_response_until_it_recovers() {
+        let mut known = report(100.0, ("up", "steady"), 8.0);
+        known.update(report(110.0, ("query-coord", "steady"), 0.0));
+        assert!(known.outage.unwrap().elapsed().as_secs() >= 18);
+
+        known.update(report(120.0, ("up", "steady"), 1.0));
+        assert!(known.outage.is_none());
+    }
+
+    #[test]
+    fn slow_rebalance_is_not_a_coordinator_outage() {
+        assert!(report(100.0, ("up", "wait-join"), 40.0).outage.is_none());
+    }
 }

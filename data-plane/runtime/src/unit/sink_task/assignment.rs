@@ -27,6 +27,12 @@ struct PartitionState {
     is_paused_by_task: bool,
 }
 
+impl PartitionState {
+    fn first_unconfirmed(&self) -> Option<i64> {
+        self.written.or(self.committed).or(self.start)
+    }
+}
+
 /// The state of each assigned partition. Updates for other partitions are ignored.
 #[derive(Debug, Default)]
 pub(super) struct Assignment(BTreeMap<TopicPartition, PartitionState>);
@@ -108,12 +114,11 @@ impl Assignment {
         self.update(offsets, |state, offset| state.delivered = Some(offset));
     }
 
-    /// Prevents commits of the records delivered so far. After a failed `pre_commit` the task may have dropped them,
+    /// Prevents commits of the unconfirmed records. After a failed `pre_commit` the task may have dropped them,
     /// and the next `pre_commit` would wrongly report them as written.
     pub(super) fn forget_delivered(&mut self) {
         for state in self.0.values_mut() {
             state.delivered = None;
-            state.written = None;
         }
     }
 
@@ -137,7 +142,7 @@ impl Assignment {
     /// Whether `put` has accepted records that `pre_commit` has not confirmed.
     pub(super) fn has_unconfirmed(&self) -> bool {
         let mut states = self.0.values();
-        states.any(|state| state.delivered > state.written.or(state.committed).or(state.start))
+        states.any(|state| state.delivered > state.first_unconfirmed())
     }
 
     pub(super) fn last_consumed(&self, partition: &TopicPartition) -> Option<Fingerprint> {
@@ -225,10 +230,10 @@ impl Assignment {
         written
     }
 
-    /// Returns the offset of each partition's first uncommitted record.
+    /// Returns the offset of each partition's first record that `pre_commit` has not confirmed.
     pub(super) fn rewind_offsets(&self) -> TopicPartitionOffsets {
         let all = self.0.iter();
-        all.filter_map(|(partition, state)| Some((partition.clone(), state.committed.or(state.start)?)))
+        all.filter_map(|(partition, state)| Some((partition.clone(), state.first_unconfirmed()?)))
             .collect()
     }
 

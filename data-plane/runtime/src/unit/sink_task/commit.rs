@@ -1,7 +1,6 @@
 //! Asks a sink task which records it has written, and commits their offsets: periodically, and when partitions close.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_clock::now;
@@ -11,9 +10,6 @@ use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffs
 use tracing::{debug, warn};
 
 use super::SinkLoop;
-
-/// The minimum time between the calls of `pre_commit` that an unreachable coordinator causes.
-const EARLY_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The outcomes of [`SinkLoop::commit_and_close`]. The task has been asked to close the partitions in any case.
 pub(super) struct Closed {
@@ -32,22 +28,27 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Flushes the task while its coordinator is unreachable, so that it can [resume](super::resumption) if it loses its
-    /// partitions. After that loss it must not flush, because it could overwrite what a new owner has written.
-    pub(super) async fn flush_if_unreachable(&mut self) -> Result<()> {
-        let is_due = self.consumer.is_coordinator_unreachable()
-            && Instant::now() >= self.early_flush_at
-            && self.consumer.assignment.has_unconfirmed();
-        if is_due {
+    /// Flushes the task once when an outage is about to end its session, so that it can [resume](super::resumption).
+    pub(super) async fn flush_before_session_ends(&mut self) -> Result<()> {
+        let Some(outage) = self.consumer.coordinator_outage() else {
+            self.has_flushed_in_outage = false;
+            return Ok(());
+        };
+
+        // A shorter outage needs no flush, and one that fails repeats records. A later flush could overwrite what a new
+        // owner has written.
+        let last_third = outage.session_timeout * 2 / 3..outage.session_timeout;
+        let is_due = last_third.contains(&outage.elapsed) && !outage.has_lost_partitions;
+        if is_due && !self.has_flushed_in_outage && self.consumer.assignment.has_unconfirmed() {
+            self.has_flushed_in_outage = true;
             self.flush().await?;
-            self.early_flush_at = Instant::now() + EARLY_FLUSH_INTERVAL;
             self.apply_requests().await?;
         }
         Ok(())
     }
 
     /// Calls `pre_commit`, and records the offsets that may be committed. Returns the task's answer, or `None` if
-    /// nothing may be committed now. If `pre_commit` fails, the error is logged and the uncommitted records are
+    /// nothing may be committed now. If `pre_commit` fails, the error is logged and the unconfirmed records are
     /// redelivered.
     async fn flush(&mut self) -> Result<Option<TopicPartitionOffsets>> {
         // Apply pending seeks before committing, because a backward seek means that the task needs already delivered
@@ -218,13 +219,16 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Rewinds to the last committed offsets. The current batch is discarded, because it will be consumed again.
+    /// Rewinds to the last written or committed offsets. The current batch is discarded, because it will be consumed again.
     pub(super) async fn rewind(&mut self) -> Result<()> {
         if let Some(traces) = &mut self.traces {
             traces.abandon(&self.consumer.assignment.partitions());
         }
         let offsets = self.consumer.assignment.rewind_offsets();
+        let written = self.consumer.assignment.written();
         self.consumer.seek(offsets).await?;
+        // Unlike a seek by the task, a rewind does not withdraw what an earlier `pre_commit` confirmed.
+        self.consumer.assignment.record_written(&written);
         self.end_batch()
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use towpath_connect::sink::{ConsumerGroup, SinkRequests};
 use towpath_connect::{ConnectorError, Finding, Result, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
-    AssignedTopic, BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, LostRecords,
-    SinkPosition,
+    AssignedTopic, BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, CoordinatorOutage, GroupConsumer,
+    LostRecords, SinkPosition,
 };
 use tracing::debug;
 
@@ -111,8 +111,8 @@ impl Consumer {
         self.connection.is_blocked()
     }
 
-    pub(super) fn is_coordinator_unreachable(&self) -> bool {
-        self.client.is_coordinator_unreachable()
+    pub(super) fn coordinator_outage(&self) -> Option<CoordinatorOutage> {
+        self.client.coordinator_outage()
     }
 
     pub(super) fn lost_reason(&self) -> String {
