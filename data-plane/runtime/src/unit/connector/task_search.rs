@@ -7,8 +7,10 @@ use towpath_connect::{ConfigMap, ConnectorError, Result};
 
 /// The maximum number of tasks of one connector.
 const MAX_TASKS: usize = 10_000;
-/// The size of task configurations at which the search gives up. It is twice what the control plane stores.
+/// The memory of task configurations at which the search gives up. It is twice what the control plane stores.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
+/// The memory of an entry besides its text: its slots in the map, and the padding of two allocations.
+const ENTRY_BYTES: usize = 88;
 
 pub(super) struct TaskSearch {
     wanted: usize,
@@ -50,7 +52,7 @@ impl TaskSearch {
         let bytes: usize = configs.iter().map(bytes_of).sum();
         if bytes > MAX_BYTES {
             return Err(ConnectorError::config(format!(
-                "the configurations of only {count} tasks already take {} MiB, which the control plane cannot store: \
+                "the configurations of only {count} tasks already take {} MiB of memory, which is the limit: \
                  lower `tasks.max`, or shorten the connector's configuration",
                 bytes >> 20
             )));
@@ -65,7 +67,7 @@ impl TaskSearch {
 fn bytes_of(config: &ConfigMap) -> usize {
     let entries = config.iter();
     entries
-        .map(|(key, value)| key.len() + value.map_or(0, str::len))
+        .map(|(key, value)| ENTRY_BYTES + key.len() + value.map_or(0, str::len))
         .sum()
 }
 
@@ -106,6 +108,16 @@ mod tests {
     #[test]
     fn connector_with_one_task_accepts_any_maximum() {
         assert_eq!(search(UNLIMITED, &large_config(), |_| 1).unwrap(), 1);
+    }
+
+    #[test]
+    fn many_short_keys_count_with_their_overhead() {
+        let config: ConfigMap = (0..2000).map(|key| (key.to_string(), "x")).collect();
+        let mut search = TaskSearch::new(100_000, &config);
+
+        let entries = search.max_tasks() * config.len();
+        assert!(entries * 2 * size_of::<String>() < MAX_BYTES, "{entries}");
+        assert!(search.accept(&vec![config; search.max_tasks()]).is_err());
     }
 
     #[test]
