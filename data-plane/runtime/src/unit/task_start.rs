@@ -23,6 +23,9 @@ const FIRST_START_RETRY: Duration = Duration::from_secs(1);
 /// The maximum delay between start attempts. It is short, so that startup resumes soon after a dependency recovers.
 const MAX_START_RETRY: Duration = Duration::from_secs(10);
 
+/// The key with the worker's `group.id`, by which the JDBC source tells its sessions from another cluster's.
+const CLUSTER_GROUP: &str = "towpath.cluster.group.id";
+
 /// A task's configurations with secrets resolved. They stay in memory and are never logged.
 pub(crate) struct TaskStart {
     pub(crate) connector: Arc<str>,
@@ -56,6 +59,11 @@ impl TaskStart {
         let connector = environment.plugins.set.connector(&config);
         if let Ok(plugin) = &connector {
             reject(&ordered_copy::violations(&spec.connector_config, &config, plugin))?;
+            if plugin.class.ends_with(".JdbcSourceConnector")
+                && let Some(group) = environment.plugins.worker.get("group.id")
+            {
+                task_config.insert(CLUSTER_GROUP, group);
+            }
         }
 
         // A task keeps running after its plugin is removed. If the plugin is missing, assume a sink, because the rules

@@ -40,6 +40,8 @@ pub(crate) struct ScriptState {
     pub(crate) keeps_copy: bool,
     pub(crate) has_kafka_connect_calls: bool,
     pub(crate) accepts_large_batches: bool,
+    /// The configuration of the source task that started last.
+    pub(crate) source_config: ConfigMap,
     /// The contexts of the tasks that started last, if `keeps_contexts` is set.
     pub(crate) source_context: Option<SourceTaskContext>,
     pub(crate) sink_context: Option<SinkTaskContext>,
@@ -137,6 +139,13 @@ pub(crate) fn plugins() -> Vec<Plugin> {
     vec![
         Plugin {
             class: "test.NumberSourceConnector",
+            aliases: &[],
+            version: "1",
+            config_def,
+            factory: PluginFactory::Source(|| Box::new(NumberSource)),
+        },
+        Plugin {
+            class: "test.JdbcSourceConnector",
             aliases: &[],
             version: "1",
             config_def,
@@ -263,6 +272,7 @@ impl SourceTask for NumberTask {
         self.partition = Arc::new(OffsetMap::new().with("source", "numbers"));
         self.metrics = Some(Arc::new(PollsAsLag(Arc::clone(&self.script))));
         self.transactions = context.transactions().cloned();
+        self.script.with(|s| s.source_config = config.clone());
         self.script
             .with(|s| s.source_context = s.keeps_contexts.then(|| context.clone()));
         self.next = context

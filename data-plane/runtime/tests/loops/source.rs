@@ -317,3 +317,20 @@ async fn source_status_shows_why_kafka_accepts_no_records_until_it_does() {
         harness.stop().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_the_jdbc_source_is_given_the_clusters_group() {
+    for (name, class, expected) in [
+        ("group-jdbc", "test.JdbcSourceConnector", Some("production")),
+        ("group-other", "test.NumberSourceConnector", None),
+    ] {
+        let mut harness = Harness::new(name);
+        std::sync::Arc::make_mut(&mut harness.environment.plugins.worker).insert("group.id", "production");
+        harness.start_unit(harness.unit(), class, &[]);
+
+        let config = |harness: &Harness| harness.script.with(|s| s.source_config.clone());
+        harness.until("the start", |h| !config(h).is_empty()).await;
+        assert_eq!(config(&harness).get("towpath.cluster.group.id"), expected);
+        harness.stop().await;
+    }
+}

@@ -16,7 +16,7 @@ use towpath_sql_client::error::{DbError, Remedy};
 
 use super::engines;
 use super::outages::Outages;
-use super::session::{ReaderId, Session, within};
+use super::session::{ReaderId, Scope, Session, within};
 use super::work::Work;
 
 /// The timeout for checking an idle connection.
@@ -86,7 +86,9 @@ impl Reader {
     }
 
     async fn read_in_turn(&mut self) -> Option<ConnectorError> {
-        self.take_over().await;
+        if let Some(session) = &mut self.session {
+            take_over(session.as_mut(), self.id, Scope::Task).await;
+        }
         loop {
             let index = self.next_due().await?;
             match self.turn(index).await {
@@ -97,22 +99,6 @@ impl Reader {
                 },
             }
         }
-    }
-
-    /// Ends the read of a frozen predecessor, which would block DDL. Only a new task does this, so that two connectors
-    /// with the same name cannot keep interrupting each other.
-    async fn take_over(&mut self) {
-        let Some(session) = &mut self.session else {
-            return;
-        };
-        match session.end_earlier_reads(self.id).await {
-            Ok(false) => {}
-            Ok(true) => tracing::info!("ended the session of an earlier run of this task"),
-            Err(error) => {
-                tracing::info!(error = %Chain(&error), "cannot end the session of an earlier run of this task");
-            }
-        }
-        register(session.as_mut(), self.id).await;
     }
 
     /// Waits until a table is due, and returns its index. Returns `None` if the task has stopped.
@@ -153,7 +139,8 @@ impl Reader {
             None => {
                 let opened = engines::open(&self.work.settings.connection).await?;
                 let session = self.session.insert(opened);
-                register(session.as_mut(), self.id).await;
+                // Spare other runs, because this one may have a successor by now.
+                take_over(session.as_mut(), self.id, Scope::Run).await;
                 session
             }
         };
@@ -242,8 +229,14 @@ impl Reader {
     }
 }
 
-/// Registers the session, if the server allows it. The next request detects a lost connection.
-async fn register(session: &mut dyn Session, id: ReaderId) {
+/// Ends earlier reads in `scope`, which block DDL if their worker has frozen or lost its connection. Then registers the
+/// session. The server may allow neither, and the next request detects a lost connection.
+async fn take_over(session: &mut dyn Session, id: ReaderId, scope: Scope) {
+    match session.end_earlier_reads(id, scope).await {
+        Ok(false) => {}
+        Ok(true) => tracing::info!("ended an earlier session of this task"),
+        Err(error) => tracing::info!(error = %Chain(&error), "cannot end an earlier session of this task"),
+    }
     if let Err(error) = session.register(id).await {
         tracing::debug!(error = %Chain(&error), "a later run of this task will not find this session");
     }

@@ -1,11 +1,11 @@
 //! The database-independent connection interface that the source connector and its tasks use.
 
-use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::timeout;
-use towpath_connect::SourceTaskContext;
+use towpath_connect::{ConfigMap, SourceTaskContext};
 use towpath_java_time::moment::Moment;
 use towpath_sql_client::connection::Connection;
 use towpath_sql_client::error::DbError;
@@ -51,23 +51,51 @@ impl IdStorage {
     }
 }
 
-/// Identifies the sessions of a task across its runs, and on any worker.
+/// The key with the worker's `group.id`, which the runtime adds to a task's configuration.
+const CLUSTER_GROUP: &str = "towpath.cluster.group.id";
+
+/// Identifies the sessions of a task.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReaderId(u64);
+pub(crate) struct ReaderId {
+    task: u64,
+    run: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Scope {
+    /// All runs of the task, on any worker of its cluster.
+    Task,
+    /// This run only.
+    Run,
+}
 
 impl ReaderId {
-    pub(crate) fn new(context: &SourceTaskContext, connection: &Connection) -> Self {
+    pub(crate) fn new(context: &SourceTaskContext, config: &ConfigMap, connection: &Connection) -> Self {
+        let cluster = config.get(CLUSTER_GROUP).unwrap_or_default();
         // Include the database, because MySQL's named locks belong to the whole server.
         let database = connection.url.name.as_deref().unwrap_or_default();
-        let name = format!("{}\0{}\0{database}", context.connector(), context.task());
-        Self(XxHash64::oneshot(0, name.as_bytes()))
+        let name = format!(
+            "{cluster}\0{}\0{}\0{database}",
+            context.connector(),
+            context.task()
+        );
+        Self {
+            task: XxHash64::oneshot(0, name.as_bytes()),
+            run: random_id(),
+        }
+    }
+
+    /// The name that all sessions in `scope` share. A run's name starts with its task's.
+    pub(crate) fn name(self, scope: Scope) -> String {
+        match scope {
+            Scope::Task => format!("{:016x}", self.task),
+            Scope::Run => format!("{:016x}-{:08x}", self.task, self.run),
+        }
     }
 }
 
-impl fmt::Display for ReaderId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
+pub(crate) fn random_id() -> u32 {
+    (RandomState::new().hash_one(0) >> 32) as u32
 }
 
 /// A database connection. Discard it after an error whose `DbError::remedy` is `Reconnect`.
@@ -76,14 +104,14 @@ pub(crate) trait Session: Send {
     /// Checks that the connection still works.
     async fn check(&mut self) -> Result<(), DbError>;
 
-    /// Marks the session's reads, so that a later run of the task can end them.
+    /// Marks the session's reads, so that a later session of the task can end them.
     async fn register(&mut self, _reader: ReaderId) -> Result<(), DbError> {
         Ok(())
     }
 
-    /// Ends the reads of the task's earlier runs, and returns whether there were any. No timeout can do that, because
+    /// Ends the reads of earlier sessions in `scope`, and returns whether there were any. No timeout can do that, because
     /// the server cannot tell a frozen worker from backpressure.
-    async fn end_earlier_reads(&mut self, _reader: ReaderId) -> Result<bool, DbError> {
+    async fn end_earlier_reads(&mut self, _reader: ReaderId, _scope: Scope) -> Result<bool, DbError> {
         Ok(false)
     }
 

@@ -111,7 +111,7 @@ impl SourceTask for JdbcSourceTask {
         let run = watch::Sender::new(context.current_run());
 
         let reader = Reader::new(
-            ReaderId::new(&context, &settings.connection),
+            ReaderId::new(&context, config, &settings.connection),
             Work::new(settings, readings, out, starts),
             session,
             run.subscribe(),

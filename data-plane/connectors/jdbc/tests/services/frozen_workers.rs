@@ -1,18 +1,22 @@
 //! Tests that the locks of a frozen worker are released.
 
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
 use futures::future::join_all;
+use tokio::io::{AsyncReadExt, copy};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use towpath_connect::ConfigMap;
 use towpath_testkit::wait_until;
 
 use crate::databases::{AnyDatabase, Postgres, sequence};
 use crate::events::{rows, servers};
-use crate::pipeline::{DEADLINE, Pipeline, config};
+use crate::pipeline::{CONFLUENT as SOURCE, DEADLINE, Pipeline, config, ids};
 use crate::sinks::{CONFLUENT, Sink, UPSERT, connector, name, names};
 
 /// A thread with a runtime of its own, which can freeze as a process does: its connections stay open, but silent.
@@ -176,12 +180,7 @@ async fn sink_lowers_the_idle_timeout_but_never_raises_it() {
 async fn source_ends_the_bulk_read_of_its_frozen_predecessor() {
     join_all(servers().await.map(|db| async move {
         create_wide_table(&db).await;
-        let entries = [
-            ("table.whitelist", "t"),
-            ("batch.max.rows", "1"),
-            ("poll.interval.ms", "3600000"),
-        ];
-        let config = config(&db.url(), &entries);
+        let config = bulk_config(&db.url());
 
         let (reading, is_reading) = oneshot::channel();
         let mut worker = Worker::start({
@@ -202,6 +201,103 @@ async fn source_ends_the_bulk_read_of_its_frozen_predecessor() {
         migrate(&db).await;
         successor.stop().await;
         worker.kill();
+    }))
+    .await;
+}
+
+fn bulk_config(url: &str) -> ConfigMap {
+    let entries = [
+        ("table.whitelist", "t"),
+        ("batch.max.rows", "1"),
+        ("poll.interval.ms", "3600000"),
+    ];
+    config(url, &entries)
+}
+
+/// Starts a proxy, and returns its URL. It cuts the first connection that receives 2 MB, but the server never learns that.
+async fn start_cutting_proxy(db: &AnyDatabase) -> (String, JoinSet<()>) {
+    let server = match db {
+        AnyDatabase::Postgres(db) => &db.server,
+        AnyDatabase::MariaDb(db) => &db.server,
+        AnyDatabase::Sqlite(_) => panic!("SQLite has no server"),
+    };
+    let server = format!("{}:{}", server.host, server.port);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = db
+        .url()
+        .replace(&server, &listener.local_addr().unwrap().to_string());
+
+    let forward = async |mut client: TcpStream, mut server: TcpStream, has_cut: Arc<AtomicBool>| {
+        let (mut requests, mut to_client) = client.split();
+        let (mut answers, mut to_server) = server.split();
+        let downstream = async {
+            let copied = copy(&mut (&mut answers).take(2 << 20), &mut to_client).await;
+            let must_cut =
+                copied.is_ok_and(|bytes| bytes == 2 << 20) && !has_cut.swap(true, Ordering::SeqCst);
+            if !must_cut {
+                copy(&mut answers, &mut to_client).await.ok();
+            }
+            must_cut
+        };
+        let is_cut = tokio::select! {
+            _ended = copy(&mut requests, &mut to_server) => false,
+            is_cut = downstream => is_cut,
+        };
+        drop(client);
+        if is_cut {
+            std::future::pending::<()>().await;
+        }
+    };
+
+    let mut proxy = JoinSet::new();
+    proxy.spawn(async move {
+        let has_cut = Arc::new(AtomicBool::new(false));
+        let mut connections = JoinSet::new();
+        while let Ok((client, _)) = listener.accept().await {
+            let server = TcpStream::connect(&server).await.unwrap();
+            connections.spawn(forward(client, server, Arc::clone(&has_cut)));
+        }
+    });
+    (url, proxy)
+}
+
+#[tokio::test]
+async fn source_ends_its_own_read_after_a_silent_disconnect() {
+    join_all(servers().await.map(|db| async move {
+        create_wide_table(&db).await;
+        let (url, _proxy) = start_cutting_proxy(&db).await;
+
+        let mut pipeline = Pipeline::start(&bulk_config(&url)).await;
+        while !ids(&pipeline.take_at_least(1).await).contains(&100) {}
+
+        migrate(&db).await;
+        pipeline.stop().await;
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn source_spares_the_read_of_its_namesake_in_another_cluster() {
+    join_all(servers().await.map(|db| async move {
+        create_wide_table(&db).await;
+        let start_in = async |cluster: &'static str| {
+            let config = bulk_config(&db.url());
+            let started = Pipeline::start_connector(SOURCE, &config, &Arc::default()).await;
+            let mut pipeline = started.unwrap();
+            pipeline.cluster = cluster;
+            pipeline.start_tasks(1).await.unwrap();
+            pipeline
+        };
+
+        let mut first = start_in("production").await;
+        let mut read = ids(&first.take_at_least(1).await);
+        let mut second = start_in("staging").await;
+        second.take(100).await;
+
+        read.extend(ids(&first.take(100 - read.len()).await));
+        assert_eq!(read, Vec::from_iter(1..=100));
+        first.stop().await;
+        second.stop().await;
     }))
     .await;
 }

@@ -113,6 +113,8 @@ pub(crate) struct Pipeline {
     pub(crate) outages: Vec<String>,
     /// The run that the tasks see.
     pub(crate) run: Arc<Mutex<Option<u64>>>,
+    /// The worker's `group.id`.
+    pub(crate) cluster: &'static str,
 }
 
 impl Pipeline {
@@ -136,6 +138,7 @@ impl Pipeline {
             tasks: Vec::new(),
             outages: Vec::new(),
             run: Arc::default(),
+            cluster: "test",
         })
     }
 
@@ -157,7 +160,8 @@ impl Pipeline {
     /// Restarts the tasks with the connector's current task configurations.
     pub(crate) async fn start_tasks(&mut self, most: usize) -> Result<()> {
         self.stop_tasks().await;
-        for (index, config) in (0..).zip(self.connector.task_configs(most).await?) {
+        for (index, mut config) in (0..).zip(self.connector.task_configs(most).await?) {
+            config.insert("towpath.cluster.group.id", self.cluster);
             let offsets: Arc<dyn OffsetReader> = Arc::clone(&self.offsets) as _;
             let mut task = self.connector.new_task();
             let run = Arc::clone(&self.run);

@@ -244,7 +244,7 @@ async fn read_is_killed_only_on_its_own_server() {
 const WIDE_ROWS: usize = 5000;
 
 /// Starts a read of a table that exceeds the sockets' buffers. Returns once it has a guard, with the IDs so far.
-async fn start_guarded_read(rows_per_position: usize) -> (Postgres, Pipeline, Vec<i64>) {
+async fn start_guarded_read(mode: &str, rows_per_position: usize) -> (Postgres, Pipeline, Vec<i64>) {
     let db = Postgres::create().await;
     db.run(&format!(
         "CREATE TABLE t (id int, n int NOT NULL, body text); \
@@ -252,13 +252,16 @@ async fn start_guarded_read(rows_per_position: usize) -> (Postgres, Pipeline, Ve
     ))
     .await;
     let entries = [
-        ("mode", "incrementing"),
-        ("incrementing.column.name", "n"),
+        ("mode", mode),
         ("batch.max.rows", "2"),
         ("poll.interval.ms", "3600000"),
         ("table.whitelist", "t"),
     ];
-    let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
+    let mut config = config(&db.url(), &entries);
+    if mode == "incrementing" {
+        config.insert("incrementing.column.name", "n");
+    }
+    let mut pipeline = Pipeline::start(&config).await;
     let mut read = ids(&pipeline.take_at_least(1).await);
     let guard = "SELECT query FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'DO %'";
     let has_guard = wait_until("the guard", DEADLINE, || async { db.text(guard).await.is_some() });
@@ -291,7 +294,7 @@ const MIGRATION: &str = "SET lock_timeout = '30s'; ALTER TABLE t ADD added int";
 
 #[tokio::test]
 async fn active_postgres_read_yields_to_ddl() {
-    let (db, mut pipeline, mut read) = start_guarded_read(7).await;
+    let (db, mut pipeline, mut read) = start_guarded_read("incrementing", 7).await;
     read.extend(read_slowly_during(&mut pipeline, db.run(MIGRATION)).await);
     assert_continues_after_migration(&mut pipeline, read).await;
     assert_eq!(pipeline.outages, [""; 0]);
@@ -301,16 +304,47 @@ async fn active_postgres_read_yields_to_ddl() {
 /// The worker may end the read within its buffered rows, or reach the lost connection and report it.
 #[tokio::test]
 async fn postgres_ends_the_read_of_a_frozen_worker() {
-    let (db, mut pipeline, read) = start_guarded_read(1).await;
+    let (db, mut pipeline, read) = start_guarded_read("incrementing", 1).await;
     db.run_while_frozen(MIGRATION);
     assert_continues_after_migration(&mut pipeline, read).await;
     pipeline.stop().await;
 }
 
+/// Lets a migration wait for longer than the guard takes to end the read of a frozen worker.
+async fn assert_migration_times_out(db: &Postgres) {
+    let (client, _driver) = db.writer().await;
+    let migration = client.batch_execute("SET lock_timeout = '4s'; ALTER TABLE t ADD added int");
+    let error = migration.await.unwrap_err();
+    assert_eq!(error.code().unwrap().code(), "55P03");
+}
+
+#[tokio::test]
+async fn guard_spares_a_bulk_read_under_backpressure() {
+    let (db, mut pipeline, mut read) = start_guarded_read("bulk", 1).await;
+    assert_migration_times_out(&db).await;
+
+    read.extend(ids(&pipeline.take(WIDE_ROWS - read.len()).await));
+    assert!(read.into_iter().eq((1..).take(WIDE_ROWS)));
+    assert_eq!(pipeline.outages, [""; 0]);
+    pipeline.stop().await;
+}
+
+#[tokio::test]
+async fn postgres_ends_the_bulk_read_of_a_frozen_worker() {
+    for has_blocked_before in [false, true] {
+        let (db, pipeline, _) = start_guarded_read("bulk", 1).await;
+        if has_blocked_before {
+            assert_migration_times_out(&db).await;
+        }
+        db.run_while_frozen(MIGRATION);
+        pipeline.stop().await;
+    }
+}
+
 #[tokio::test]
 async fn read_that_is_terminated_within_a_position_loses_no_row() {
     // Only the last row has another position.
-    let (db, mut pipeline, mut read) = start_guarded_read(WIDE_ROWS).await;
+    let (db, mut pipeline, mut read) = start_guarded_read("incrementing", WIDE_ROWS).await;
     db.run_while_frozen(MIGRATION);
     while read.last() != Some(&i64::try_from(WIDE_ROWS).unwrap()) {
         read.extend(ids(&pipeline.take_at_least(1).await));

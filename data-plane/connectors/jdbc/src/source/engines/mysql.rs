@@ -20,7 +20,7 @@ use towpath_sql_client::table::TableId;
 
 use crate::source::fence::{Ahead, Upcoming, UpcomingTimes};
 use crate::source::rows::RowSink;
-use crate::source::session::{ColumnFacts, FoundTable, ReaderId, Session};
+use crate::source::session::{ColumnFacts, FoundTable, ReaderId, Scope, Session};
 use crate::source::settings::Selection;
 use crate::source::statement::{Bind, Statement};
 use crate::source::temporal::Temporal;
@@ -33,6 +33,8 @@ pub(crate) struct MySqlSession {
     /// The database named in the URL.
     database: Option<String>,
     clocks: Clocks,
+    /// The named locks that another session held. Each poll tries to take them again.
+    missing_locks: Vec<String>,
 }
 
 impl MySqlSession {
@@ -42,7 +44,21 @@ impl MySqlSession {
             behaviour: Behaviour::from_connection(connection),
             database: connection.url.name.clone(),
             clocks: Clocks::default(),
+            missing_locks: Vec::new(),
         })
+    }
+
+    async fn take_missing_locks(&mut self, wait_seconds: u32) -> Result<(), DbError> {
+        for name in std::mem::take(&mut self.missing_locks) {
+            let mut result = self
+                .db
+                .texts(&format!("SELECT GET_LOCK({name}, {wait_seconds})"))
+                .await?;
+            if result.pop().flatten().as_deref() != Some("1") {
+                self.missing_locks.push(name);
+            }
+        }
+        Ok(())
     }
 
     async fn stream(&mut self, statement: &Statement, sink: &mut RowSink) -> Result<(), DbError> {
@@ -76,9 +92,9 @@ impl MySqlSession {
     }
 }
 
-/// The named lock that a task's session holds, as an SQL literal.
-fn lock_name(reader: ReaderId) -> String {
-    format!("'towpath-read-{reader}'")
+/// A named lock that a task's session holds, as an SQL literal.
+fn lock_name(reader: ReaderId, scope: Scope) -> String {
+    format!("'towpath-read-{}'", reader.name(scope))
 }
 
 /// Converts the bind values. MySQL values have no time zone, so instants are bound as local time in the column's zone.
@@ -113,18 +129,19 @@ impl Session for MySqlSession {
     async fn check(&mut self) -> Result<(), DbError> {
         let (conn, watchdog) = self.db.conn()?;
         let result = watched(watchdog, conn.ping()).await;
-        result.map_err(|error| errors::lost(error, &self.db.display_url))
+        result.map_err(|error| errors::lost(error, &self.db.display_url))?;
+        self.take_missing_locks(0).await
     }
 
     async fn register(&mut self, reader: ReaderId) -> Result<(), DbError> {
-        // Wait a second, because a session that was just killed may still hold the lock.
-        self.db
-            .run(&format!("DO GET_LOCK({}, 1)", lock_name(reader)))
-            .await
+        // Take the task's lock last, because before MySQL 5.7, a session keeps only its last lock.
+        self.missing_locks = vec![lock_name(reader, Scope::Run), lock_name(reader, Scope::Task)];
+        // Wait a second, because a session that was just killed may still hold the locks.
+        self.take_missing_locks(1).await
     }
 
-    async fn end_earlier_reads(&mut self, reader: ReaderId) -> Result<bool, DbError> {
-        let holder = format!("IS_USED_LOCK({})", lock_name(reader));
+    async fn end_earlier_reads(&mut self, reader: ReaderId, scope: Scope) -> Result<bool, DbError> {
+        let holder = format!("IS_USED_LOCK({})", lock_name(reader, scope));
         if self
             .db
             .texts(&format!("SELECT {holder}"))

@@ -26,7 +26,7 @@ use towpath_sql_client::table::TableId;
 
 use crate::source::fence::{Ahead, Upcoming, UpcomingTimes};
 use crate::source::rows::{Purpose, RowSink};
-use crate::source::session::{ColumnFacts, FoundTable, IdStorage, ReaderId, Session};
+use crate::source::session::{ColumnFacts, FoundTable, IdStorage, ReaderId, Scope, Session};
 use crate::source::settings::Selection;
 use crate::source::statement::Statement;
 use crate::source::temporal::Temporal;
@@ -88,7 +88,7 @@ impl PostgresSession {
                 if let Some(batch) = sink.push(&mut PgRow::new(&row, &shape.kinds))? {
                     sink.deliver(batch).await?;
                 }
-                if is_blocking.load(Ordering::Relaxed) {
+                if is_resumable && is_blocking.load(Ordering::Relaxed) {
                     sink.request_end();
                 }
             }
@@ -97,7 +97,7 @@ impl PostgresSession {
 
         tokio::select! {
             biased;
-            never = self.guard.watch(&is_blocking), if is_resumable => match never {},
+            never = self.guard.watch(&is_blocking) => match never {},
             received = receive => received?,
         }
 
@@ -181,10 +181,10 @@ impl Session for PostgresSession {
         Ok(())
     }
 
-    async fn end_earlier_reads(&mut self, reader: ReaderId) -> Result<bool, DbError> {
+    async fn end_earlier_reads(&mut self, reader: ReaderId, scope: Scope) -> Result<bool, DbError> {
         let is_reading = format!(
             "state <> 'idle' AND pg_catalog.strpos(query, '{}') > 0",
-            guard::tag_start(reader)
+            guard::tag_start(reader, scope)
         );
         Ok(self.db.terminate_sessions(&is_reading).await? > 0)
     }
