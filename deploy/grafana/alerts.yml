@@ -323,3 +323,12 @@ groups:
           description: >-
             No worker is connected, or none matches a connector's `worker.selector`. `kcctl get workers` lists the workers,
             and `kcctl describe connector` shows the unmet requirement.
+
+      - alert: CertificateExpiresSoon
+        expr: towpath_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: 'The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
+          description: >-
+            The cluster then rejects this process. Run `towpath cluster init` or `towpath certs --renew`, and copy the new
+            file to its machine. With the Helm chart, read the log of the Deployment RELEASE-certificates.

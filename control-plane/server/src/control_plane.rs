@@ -107,7 +107,7 @@ impl ControlPlane {
             security.authority.clone(),
             stop.clone(),
         );
-        let metrics = Metrics::new(&measured, scheduler.directory());
+        let metrics = Metrics::new(&measured, scheduler.directory(), security.tls.clone());
         let streams = scheduler.streams();
         let sessions = scheduler.service();
         let api = grpc::GrpcApi::new(Arc::clone(&node), streams.clone(), stop.clone());
@@ -127,6 +127,9 @@ impl ControlPlane {
         let guard = Arc::clone(&ports.guard);
         ports.serve(routes, &mut parts, &stop);
         parts.spawn(metrics.clone().export(stop.clone()));
+        if let Some(tls) = security.tls.clone() {
+            parts.spawn(tls.warn_before_expiry(stop.clone()));
+        }
         if let Some(joining) = opened.joining {
             parts.spawn(joining.run(stop.clone()));
         }

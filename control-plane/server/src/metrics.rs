@@ -20,6 +20,7 @@ use towpath_state::{ClusterState, Connector, Unit};
 use towpath_telemetry::metrics::process::Process;
 use towpath_telemetry::metrics::{Kind, Samples, length, number};
 use towpath_telemetry::prometheus;
+use towpath_transport::Tls;
 use towpath_types::UnitState;
 
 use crate::sessions::Directory;
@@ -41,18 +42,20 @@ pub(crate) struct Metrics {
     counters: Arc<Counters>,
     rest: Arc<Requests>,
     grpc: Arc<Requests>,
+    tls: Option<Tls>,
     /// The metrics of a worker in this process that has no port of its own.
     worker: Arc<OnceLock<Weak<WriteMetrics>>>,
 }
 
 impl Metrics {
-    pub(crate) fn new(store: &Arc<MeteredStore>, directory: Arc<Directory>) -> Self {
+    pub(crate) fn new(store: &Arc<MeteredStore>, directory: Arc<Directory>, tls: Option<Tls>) -> Self {
         Self {
             counters: store.counters(),
             store: Arc::clone(store) as _,
             directory,
             rest: Arc::default(),
             grpc: Arc::default(),
+            tls,
             worker: Arc::default(),
         }
     }
@@ -76,7 +79,7 @@ impl Metrics {
         // Omit the metrics of this process's worker, because the worker exports them itself.
         let collect = move |out: &mut dyn Samples| {
             self.write(out);
-            Process::now().write(out);
+            self.write_process(out);
         };
         towpath_telemetry::metrics::export(collect, stop.cancelled()).await;
     }
@@ -90,7 +93,16 @@ impl Metrics {
         self.write(out);
         match self.worker.get().and_then(Weak::upgrade) {
             Some(worker) => worker(out),
-            None => Process::now().write(out),
+            None => self.write_process(out),
+        }
+    }
+
+    fn write_process(&self, out: &mut dyn Samples) {
+        Process::now().write(out);
+        if let Some(expires) = self.tls.as_ref().and_then(Tls::expires) {
+            let name = "towpath_certificate_expiry_timestamp_seconds";
+            let help = "When the TLS certificate of this process expires, since the Unix epoch";
+            gauge(out, name, help, number(expires));
         }
     }
 

@@ -192,6 +192,9 @@ impl Worker {
         let mut units = JoinSet::new();
         let mut rest = JoinSet::new();
         rest.spawn_on(metrics.clone().export(stop_session.clone()), runtime);
+        if let Some(tls) = metrics.tls.clone() {
+            rest.spawn_on(tls.warn_before_expiry(stop_session.clone()), runtime);
+        }
         let memory = memory::follow(metrics.limits.clone(), stop_session.clone());
         rest.spawn_on(memory, runtime);
         let admin_address = ports.admin_address();
@@ -271,6 +274,7 @@ impl Worker {
             registered: registered.clone(),
             kafka_error: kafka_error.clone(),
             kafka_cluster_id: Arc::clone(cluster_id),
+            tls: self.settings.security.dialer.tls().cloned(),
         }
     }
 

@@ -24,6 +24,7 @@ use towpath_kafka_api::KafkaClients;
 use towpath_runtime::diagnostics::Diagnostics;
 use towpath_runtime::limits::Limits;
 use towpath_telemetry::metrics::{Kind, Samples};
+use towpath_transport::Tls;
 
 pub use copies::write_disk_full;
 pub(crate) use membership::Membership;
@@ -48,6 +49,8 @@ pub(crate) struct Metrics {
     pub(crate) kafka_error: watch::Receiver<Option<String>>,
     /// The Kafka cluster id, set after Kafka's first response.
     pub(crate) kafka_cluster_id: Arc<OnceLock<String>>,
+    /// The TLS configuration of the connections to the control plane.
+    pub(crate) tls: Option<Tls>,
 }
 
 impl Metrics {

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use towpath_telemetry::metrics::process::Process;
-use towpath_telemetry::metrics::{Kind, Label, Samples, length};
+use towpath_telemetry::metrics::{Kind, Label, Samples, length, number};
+use towpath_transport::Tls;
 
 use super::Metrics;
 use super::names::{Group, Names, jmx};
@@ -17,6 +18,12 @@ const ADMIN_CLIENT: Group = Group {
 pub(super) fn write_process(out: &mut dyn Samples, names: Names, metrics: &Metrics) {
     let process = Process::now();
     process.write(out);
+    if let Some(expires) = metrics.tls.as_ref().and_then(Tls::expires) {
+        let help = "When the TLS certificate of this process expires, since the Unix epoch";
+        out.family("towpath_certificate_expiry_timestamp_seconds", Kind::Gauge, help);
+        out.sample(&[], number(expires));
+    }
+
     write_as_java(out, &process);
     write_version(out, names, &metrics.worker_id, process.began_seconds);
     out.family(

@@ -22,6 +22,7 @@ pub(crate) fn test_metrics(
         registered: registered.subscribe(),
         kafka_error: kafka_error.subscribe(),
         kafka_cluster_id: Arc::new("kafka".to_owned().into()),
+        tls: None,
     }
 }
 

@@ -89,6 +89,13 @@ impl Dialer {
         matches!(self.0, Connector::Tls(_))
     }
 
+    pub fn tls(&self) -> Option<&Tls> {
+        match &self.0 {
+            Connector::Tls(client) => Some(&client.tls),
+            Connector::PlainText | Connector::Memory(_) => None,
+        }
+    }
+
     /// Creates an endpoint for `host:port` or a URL. Set its timeouts, then pass it to [`Self::connect`] or
     /// [`Self::connect_lazy`].
     pub fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {

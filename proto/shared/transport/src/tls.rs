@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{Resumption, WebPkiServerVerifier};
@@ -12,10 +13,15 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use tokio_util::sync::CancellationToken;
 use towpath_config_files::text;
 use towpath_types::SettingError;
 
-use crate::{ParsedCertificate, Reloading, Subject};
+use crate::{ParsedCertificate, Reloading, Subject, unix_seconds};
+
+const DAY_SECONDS: u64 = 86_400;
+/// The alert `CertificateExpiresSoon` has the same threshold.
+const EXPIRY_WARNING_DAYS: u64 = 30;
 
 /// Whether a server asks its clients for a certificate. A certificate that is presented must be valid.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -188,6 +194,29 @@ impl Tls {
     /// The subject of the local certificate.
     pub fn subject(&self) -> Option<Subject> {
         Subject::from_certificate(self.configs().chain.first()?)
+    }
+
+    /// The expiry time of the local certificate, in seconds since the Unix epoch.
+    pub fn expires(&self) -> Option<u64> {
+        Some(ParsedCertificate::from_der(self.configs().chain.first()?)?.expires)
+    }
+
+    /// Logs a warning once a day while the local certificate is about to expire. Runs until `stop` is cancelled.
+    pub async fn warn_before_expiry(self, stop: CancellationToken) {
+        while !stop.is_cancelled() {
+            if let Some(expires) = self.expires() {
+                let days_left = expires.saturating_sub(unix_seconds()) / DAY_SECONDS;
+                if days_left < EXPIRY_WARNING_DAYS {
+                    tracing::warn!(
+                        days_left,
+                        "this process's TLS certificate is expiring: renew it and replace its file, or the cluster will reject it"
+                    );
+                }
+            }
+
+            let day = tokio::time::sleep(Duration::from_secs(DAY_SECONDS));
+            stop.run_until_cancelled(day).await;
+        }
     }
 
     /// Checks that a server with these settings would accept the local certificate from a client.

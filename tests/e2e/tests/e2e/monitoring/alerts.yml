@@ -332,3 +332,19 @@ tests:
             value: 1
       - expr: 'ALERTS{alertstate="firing"}'
         eval_time: 8m
+
+  - name: a certificate enters its last 30 days, and is renewed
+    interval: 1m
+    input_series:
+      - series: 'towpath_certificate_expiry_timestamp_seconds{instance="node"}'
+        values: '2592300x9 31536000x5'
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 4m
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 7m
+        exp_samples:
+          - labels: 'ALERTS{alertname="CertificateExpiresSoon",alertstate="firing",severity="warning",instance="node"}'
+            value: 1
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 12m
