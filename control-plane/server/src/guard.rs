@@ -31,6 +31,7 @@ use self::origin::Origin;
 use crate::security::Security;
 use crate::tenants::TenantSource;
 
+pub use access_file::check_access_file;
 pub(crate) use audit::Entry;
 pub(crate) use browser::BrowserLogin;
 pub(crate) use cookie::NewSession;

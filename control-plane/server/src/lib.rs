@@ -45,7 +45,7 @@ pub use args::{NodeArgs, ResolvedSettings, SettingsError};
 pub use config::{Config, ConfigError, Group, MemberError, MembersFileError, Storage};
 pub use control_plane::{ControlPlane, RunError, Running};
 pub use embedding::Embedding;
-pub use guard::{hash_password, hash_token, new_token};
+pub use guard::{check_access_file, hash_password, hash_token, new_token};
 pub use metrics::MetricsWriter;
 pub use placement::{Balance, PlacementSettings};
 pub use probes::{Probes, serve_probes};

@@ -135,39 +135,14 @@ impl Access {
 
     /// Parses the file's text. Relative paths are resolved against `folder`.
     fn parse(text: &str, folder: &Path) -> Result<Self, String> {
-        // Parse as untyped YAML first, because only that pass detects a user that is listed twice.
-        yaml_serde::from_str::<yaml_serde::Value>(text).map_err(without_value)?;
-        let file: AccessFile = yaml_serde::from_str(text).map_err(without_value)?;
-        if file.users.is_empty() && file.oidc.is_none() {
-            return Err("nobody could log in: add `users` or `oidc`".to_owned());
-        }
-
-        let mut tokens = HashMap::new();
-        for (name, account) in &file.users {
-            if account.uses_password_file() && file.password_file.is_none() {
-                return Err(format!(
-                    "user \"{name}\" cannot log in: add `password`, `token` or `certificate: true`"
-                ));
-            }
-            if let Some(other) = account
-                .token
-                .clone()
-                .and_then(|token| tokens.insert(token, name.clone()))
-            {
-                return Err(format!(
-                    "users \"{other}\" and \"{name}\" have the same token: give each their own"
-                ));
-            }
-        }
+        let file = AccessFile::parse(text)?;
+        let tokens = file.tokens()?;
 
         let password_file = file
             .password_file
             .map(|path| PasswordFile::open("password_file", &folder.join(path)));
         let oidc = file.oidc.map(|settings| Oidc::new(settings, folder));
         let oidc = oidc.transpose().map_err(|error| error.to_string())?;
-        if file.sessions.is_none() && oidc.as_ref().is_some_and(|oidc| oidc.sso().is_ok()) {
-            return Err("`oidc.sso` needs a key for session cookies: add `sessions.key_file`".to_owned());
-        }
         let cookies = file.sessions.map(|settings| Cookies::new(&settings, folder));
 
         Ok(Self {
@@ -182,11 +157,68 @@ impl Access {
     }
 }
 
+impl AccessFile {
+    fn parse(text: &str) -> Result<Self, String> {
+        // Parse as untyped YAML first, because only that pass detects a user that is listed twice.
+        yaml_serde::from_str::<yaml_serde::Value>(text).map_err(without_value)?;
+        let file: Self = yaml_serde::from_str(text).map_err(without_value)?;
+
+        if file.users.is_empty() && file.oidc.is_none() {
+            return Err("nobody could log in: add `users` or `oidc`".to_owned());
+        }
+        for (name, account) in &file.users {
+            if account.uses_password_file() && file.password_file.is_none() {
+                return Err(format!(
+                    "user \"{name}\" cannot log in: add `password`, `token` or `certificate: true`"
+                ));
+            }
+        }
+        if file.sessions.is_none() && file.oidc.as_ref().is_some_and(OidcSettings::has_sso) {
+            return Err("`oidc.sso` needs a key for session cookies: add `sessions.key_file`".to_owned());
+        }
+        Ok(file)
+    }
+
+    /// Maps the hash of each static token to its user.
+    fn tokens(&self) -> Result<HashMap<TokenHash, String>, String> {
+        let mut tokens = HashMap::new();
+        for (name, account) in &self.users {
+            if let Some(token) = &account.token
+                && let Some(other) = tokens.insert(token.clone(), name.clone())
+            {
+                return Err(format!(
+                    "users \"{other}\" and \"{name}\" have the same token: give each their own"
+                ));
+            }
+        }
+        Ok(tokens)
+    }
+}
+
+/// Checks an access file's text as a node does, and returns what is wrong. It opens none of the files that the text
+/// names, because they may exist only on the nodes.
+pub fn check_access_file(text: &str) -> Result<(), String> {
+    let file = AccessFile::parse(text)?;
+    file.tokens()?;
+    if let Some(oidc) = file.oidc {
+        Oidc::new(oidc.without_files(), Path::new("")).map_err(|error| error.to_string())?;
+    }
+    if let Some(sessions) = file.sessions {
+        sessions.minutes().map_err(|error| error.to_string())?;
+    }
+    TenantSet::new(file.tenants).map(drop)
+}
+
 /// Formats the error without the offending value. serde quotes a value of the wrong type, and in `alice: s3cret` that
 /// value is a password.
 fn without_value(error: yaml_serde::Error) -> String {
     let text = error.to_string();
     match (text.split_once("invalid type: "), text.rsplit_once(", expected ")) {
+        // Untyped YAML has a type for everything but an integer of more than 64 bits.
+        (Some((key, _)), Some((_, expected))) if expected.starts_with("any YAML value") => {
+            let place = expected.trim_start_matches("any YAML value");
+            format!("{key}the number{place} is too long: quote it")
+        }
         (Some((key, _)), Some((_, expected))) => format!("{key}expected {expected}"),
         _ => text,
     }

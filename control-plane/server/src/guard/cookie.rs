@@ -46,6 +46,15 @@ impl SessionSettings {
             minutes: None,
         }
     }
+
+    pub(super) fn minutes(&self) -> Result<u32, SettingError> {
+        let minutes = self.minutes.unwrap_or(DEFAULT_MINUTES);
+        if !(1..=MAX_MINUTES).contains(&minutes) {
+            let problem = format!("must be between 1 and {MAX_MINUTES}");
+            return Err(SettingError::new("sessions.minutes", problem));
+        }
+        Ok(minutes)
+    }
 }
 
 pub(super) struct Cookies {
@@ -99,11 +108,7 @@ impl SessionKey {
 
 impl Cookies {
     pub(super) fn new(settings: &SessionSettings, folder: &Path) -> Result<Self, SettingError> {
-        let minutes = settings.minutes.unwrap_or(DEFAULT_MINUTES);
-        if !(1..=MAX_MINUTES).contains(&minutes) {
-            let problem = format!("must be between 1 and {MAX_MINUTES}");
-            return Err(SettingError::new("sessions.minutes", problem));
-        }
+        let minutes = settings.minutes()?;
         let key = watch_secret_file("sessions.key_file", folder.join(&settings.key_file), |text| {
             if text.len() < MIN_KEY_CHARS {
                 return Err("has fewer than 32 characters: create it with `openssl rand -base64 32`");

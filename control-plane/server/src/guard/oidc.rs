@@ -49,6 +49,21 @@ pub(super) struct OidcSettings {
     sso: Option<SsoSettings>,
 }
 
+impl OidcSettings {
+    /// Returns the settings without those that name a file.
+    pub(super) fn without_files(mut self) -> Self {
+        self.ca_file = None;
+        if let Some(sso) = &mut self.sso {
+            sso.client_secret_file = None;
+        }
+        self
+    }
+
+    pub(super) fn has_sso(&self) -> bool {
+        self.sso.is_some()
+    }
+}
+
 /// A setting that is a string or a list of strings.
 #[derive(Deserialize)]
 #[serde(try_from = "yaml_serde::Value")]

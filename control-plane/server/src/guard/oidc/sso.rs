@@ -42,7 +42,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 #[serde(deny_unknown_fields, expecting = "a map with `client_id` and `redirect_url`")]
 pub(super) struct SsoSettings {
     client_id: String,
-    client_secret_file: Option<PathBuf>,
+    pub(super) client_secret_file: Option<PathBuf>,
     redirect_url: OneOrMore,
     scopes: Option<OneOrMore>,
 }
