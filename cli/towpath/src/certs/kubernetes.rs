@@ -54,16 +54,26 @@ pub(crate) enum KubernetesError {
     Authority(#[from] AuthorityError),
     #[error("Secret \"{0}\" does not exist: run `helm upgrade`, or sync the release, to recreate it")]
     Missing(String),
-    #[error("the access file is not updated, because of Secret \"{0}\"")]
+    #[error("the users of the access file are not updated, because of Secret \"{0}\"")]
     Access(String, #[source] AccessError),
     #[error("the handler for SIGTERM cannot be installed")]
     Signal(#[source] io::Error),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Outcome {
-    Unchanged,
-    Updated,
+/// A pass that has brought all Secrets up to date.
+#[derive(Debug)]
+struct Pass {
+    has_updated: bool,
+    /// Why the last valid access file stays in use.
+    access_error: Option<KubernetesError>,
+}
+
+/// The history of the passes, which decides when a CA rotation continues and when the process gives up.
+#[derive(Debug)]
+struct Progress {
+    unchanged_since: Instant,
+    last_success: Instant,
+    last_error: String,
 }
 
 pub(super) async fn run(args: &KubernetesArgs) -> Result<(), KubernetesError> {
@@ -71,39 +81,69 @@ pub(super) async fn run(args: &KubernetesArgs) -> Result<(), KubernetesError> {
     let client = SecretClient::new(ApiSettings::from_environment(variable));
     let pass = |is_settled| tokio::task::block_in_place(|| reconcile(&client, args, is_settled));
     if args.once {
-        return pass(false).map(drop);
+        return pass(false)?.access_error.map_or(Ok(()), Err);
     }
 
     let mut terminate = signal(SignalKind::terminate()).map_err(KubernetesError::Signal)?;
-    let mut unchanged_since = Instant::now();
-    let mut last_success = Instant::now();
-    let mut last_error = String::new();
+    let mut progress = Progress::new(Instant::now());
     loop {
-        let outcome = pass(unchanged_since.elapsed() >= PROPAGATION_TIME);
-        if !matches!(outcome, Ok(Outcome::Unchanged)) {
-            unchanged_since = Instant::now();
-        }
-
-        let wait = match outcome {
-            Ok(_) => {
-                last_success = Instant::now();
-                last_error.clear();
-                POLL_INTERVAL
-            }
-            Err(error) if last_success.elapsed() >= RETRY_DEADLINE => return Err(error),
-            Err(error) => {
-                let error = Chain(&error).to_string();
-                if error != last_error {
-                    tracing::warn!(error, "the Secrets are not current; retrying");
-                    last_error = error;
-                }
-                RETRY_INTERVAL
-            }
-        };
+        let now = Instant::now();
+        let wait = progress.record(pass(progress.is_settled(now)), now)?;
 
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             _ = terminate.recv() => return Ok(()),
+        }
+    }
+}
+
+impl Progress {
+    fn new(now: Instant) -> Self {
+        Self {
+            unchanged_since: now,
+            last_success: now,
+            last_error: String::new(),
+        }
+    }
+
+    fn is_settled(&self, now: Instant) -> bool {
+        now.duration_since(self.unchanged_since) >= PROPAGATION_TIME
+    }
+
+    /// Records the pass that began at `now`. Returns the time until the next one, or the error to exit with.
+    fn record(
+        &mut self,
+        pass: Result<Pass, KubernetesError>,
+        now: Instant,
+    ) -> Result<Duration, KubernetesError> {
+        let pass = match pass {
+            Ok(pass) => pass,
+            Err(error) if now.duration_since(self.last_success) >= RETRY_DEADLINE => return Err(error),
+            Err(error) => {
+                self.unchanged_since = now;
+                self.warn_once(&error);
+                return Ok(RETRY_INTERVAL);
+            }
+        };
+
+        self.last_success = now;
+        if pass.has_updated {
+            self.unchanged_since = now;
+        }
+        match pass.access_error {
+            None => self.last_error.clear(),
+            // A restart begins the wait for the pods again, so exit only when no step of a CA rotation is left.
+            Some(error) if self.is_settled(now) => return Err(error),
+            Some(error) => self.warn_once(&error),
+        }
+        Ok(POLL_INTERVAL)
+    }
+
+    fn warn_once(&mut self, error: &KubernetesError) {
+        let error = Chain(error).to_string();
+        if error != self.last_error {
+            tracing::warn!(error, "the Secrets are not current; retrying");
+            self.last_error = error;
         }
     }
 }
@@ -113,7 +153,7 @@ fn reconcile(
     client: &SecretClient,
     args: &KubernetesArgs,
     is_settled: bool,
-) -> Result<Outcome, KubernetesError> {
+) -> Result<Pass, KubernetesError> {
     let name_of = |purpose: Purpose| format!("{}-{}", args.release, purpose.suffix());
     let mut deferred = None;
 
@@ -126,11 +166,11 @@ fn reconcile(
         }
     }
 
-    let access = read_access(client, args).map_err(|error| deferred = Some(error));
+    let access = read_access(client, args);
     let inputs = Inputs {
         release: &args.release,
         hosts: &args.hosts,
-        access: access.ok(),
+        access: access.as_ref().ok().cloned(),
         now: unix_seconds(),
         is_settled,
     };
@@ -140,7 +180,7 @@ fn reconcile(
     let wanted = plan::plan(current.collect(), &inputs)?;
 
     // Stop at the first failed write, because later Secrets depend on earlier ones.
-    let mut outcome = Outcome::Unchanged;
+    let mut has_updated = false;
     for (purpose, secret) in &found {
         let data = &wanted[purpose];
         if *data != secret.data {
@@ -148,10 +188,15 @@ fn reconcile(
             let keys = data.keys().filter(|key| data.get(*key) != secret.data.get(*key));
             let keys: Vec<_> = keys.collect();
             tracing::info!(secret = name_of(*purpose), ?keys, "updated");
-            outcome = Outcome::Updated;
+            has_updated = true;
         }
     }
-    deferred.map_or(Ok(outcome), Err)
+
+    let pass = Pass {
+        has_updated,
+        access_error: access.err(),
+    };
+    deferred.map_or(Ok(pass), Err)
 }
 
 fn read_access(client: &SecretClient, args: &KubernetesArgs) -> Result<AccessFile, KubernetesError> {

@@ -1,6 +1,11 @@
-//! Adds the generated logins to the user's part of the access file. The nodes validate the result.
+//! Adds the generated logins to the user's part of the access file, and checks the result with the nodes' parser.
 
-use towpath_server::hash_token;
+use std::fmt;
+
+use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize as _, Deserializer};
+use towpath_config_files::text::{self, DecodeError};
+use towpath_server::{check_access_file, hash_token};
 use yaml_serde::{Mapping, Value};
 
 pub(super) const BACKUP_USER: &str = "towpath-backup";
@@ -10,26 +15,43 @@ const ADMIN_USER: &str = "admin";
 /// The user's part of the access file.
 #[derive(Debug, Clone, Default)]
 pub(super) struct AccessFile {
+    pub(super) text: String,
     users: Mapping,
     open: Option<Vec<Value>>,
     other_keys: Mapping,
 }
 
-/// These errors quote nothing from the file, which may hold a password by mistake.
+/// Reads a document for the second time, given the value from the first. The nodes take a name such as `1.10` or `True`
+/// as it is written, whereas a [`Value`] would be written back as `1.1` or `true`.
+struct AsWritten<'a>(&'a Value);
+
+/// These errors quote no credential from the file, which may hold a password by mistake.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AccessError {
     #[error("it must exist, and have the key `access.yaml`")]
     Missing,
-    #[error("its `access.yaml` has invalid YAML or a duplicate key near line {0}")]
+    #[error("its `access.yaml` cannot be read")]
+    Decode(#[from] DecodeError),
+    #[error(
+        "its `access.yaml` has invalid YAML or a duplicate key near line {0}; if a long number is there, quote it"
+    )]
     Syntax(usize),
     #[error("its `access.yaml` must be a map, in which `users` is a map and `open` is a list")]
     Shape,
+    #[error("the nodes would reject its `access.yaml`: {0}")]
+    Rejected(String),
 }
 
 impl AccessFile {
     pub(super) fn parse(text: &str) -> Result<Self, AccessError> {
-        let file = yaml_serde::from_str(text)
-            .map_err(|error| AccessError::Syntax(error.location().map_or(1, |at| at.line())))?;
+        let text = text::decode(text.as_bytes())?;
+        let syntax =
+            |error: yaml_serde::Error| AccessError::Syntax(error.location().map_or(1, |at| at.line()));
+        let mut file: Value = yaml_serde::from_str(&text).map_err(syntax)?;
+        if file.is_mapping() {
+            let document = yaml_serde::Deserializer::from_str(&text);
+            file = AsWritten(&file).deserialize(document).map_err(syntax)?;
+        }
         let mut other_keys = into_mapping(file)?;
 
         let users = into_mapping(other_keys.remove("users").unwrap_or_default())?;
@@ -38,11 +60,19 @@ impl AccessFile {
             Some(Value::Sequence(open)) => Some(open),
             Some(_) => return Err(AccessError::Shape),
         };
-        Ok(Self {
+        let access = Self {
+            text: text.into_owned(),
             users,
             open,
             other_keys,
-        })
+        };
+
+        check_access_file(&access.clone().complete("")).map_err(|problem| {
+            // The line is that of the merged file, which the user has not seen.
+            let (problem, _) = problem.rsplit_once(" at line ").unwrap_or((&problem, ""));
+            AccessError::Rejected(problem.to_owned())
+        })?;
+        Ok(access)
     }
 
     /// Returns the whole access file. The user's entries take precedence, so an own `admin` disables the token.
@@ -74,6 +104,55 @@ impl AccessFile {
         }
 
         yaml_serde::to_string(&file).expect("values that were parsed from YAML can be written as YAML")
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for AsWritten<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        match self.0 {
+            Value::Mapping(_) => deserializer.deserialize_map(self),
+            Value::Sequence(_) => deserializer.deserialize_seq(self),
+            Value::Number(number) => {
+                let text = String::deserialize(deserializer)?;
+                if text == number.to_string() {
+                    return Ok(self.0.clone());
+                }
+                Ok(text.into())
+            }
+            _ => Value::deserialize(deserializer),
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for AsWritten<'_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map or a list")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
+        let mut mapping = Mapping::new();
+        for value in self.0.as_mapping().into_iter().flat_map(Mapping::values) {
+            let entry = entries.next_entry_seed(std::marker::PhantomData::<String>, AsWritten(value))?;
+            let (key, value) = entry.ok_or_else(|| A::Error::custom("the map has become shorter"))?;
+            mapping.insert(key.into(), value);
+        }
+        Ok(Value::Mapping(mapping))
+    }
+
+    /// Every list of the access file is a list of texts.
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+        let mut sequence = Vec::new();
+        for item in self.0.as_sequence().into_iter().flatten() {
+            sequence.extend(match item {
+                Value::Bool(_) | Value::Null => items.next_element::<String>()?.map(Value::String),
+                _ => items.next_element_seed(AsWritten(item))?,
+            });
+        }
+        Ok(Value::Sequence(sequence))
     }
 }
 

@@ -13,6 +13,8 @@ use super::trust::Trust;
 use crate::certs::{CA, CRL};
 
 pub(super) const ACCESS_FILE: &str = "access.yaml";
+/// The key of the last valid version of the user's part of the access file. No pod mounts it.
+const LAST_VALID_ACCESS: &str = "last-valid-access.yaml";
 pub(super) const CERTIFICATE: &str = "cert.pem";
 pub(super) const TOKEN: &str = "token";
 
@@ -33,6 +35,8 @@ pub(super) enum Purpose {
     Node,
     Worker,
     Backup,
+    /// Only the CA's certificates, for clients that must get no token or key, such as Prometheus.
+    Trust,
 }
 
 #[derive(Debug)]
@@ -40,7 +44,7 @@ pub(super) struct Inputs<'a> {
     pub(super) release: &'a str,
     /// The nodes' host names and addresses.
     pub(super) hosts: &'a [String],
-    /// `None` leaves the access file as it is.
+    /// The user's part of the access file. `None` keeps the last valid one.
     pub(super) access: Option<AccessFile>,
     /// Seconds since the Unix epoch.
     pub(super) now: u64,
@@ -49,12 +53,13 @@ pub(super) struct Inputs<'a> {
 }
 
 impl Purpose {
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 6] = [
         Self::Authority,
         Self::Admin,
         Self::Node,
         Self::Worker,
         Self::Backup,
+        Self::Trust,
     ];
 
     /// The end of the Secret's name in the chart.
@@ -65,6 +70,7 @@ impl Purpose {
             Self::Node => "node-tls",
             Self::Worker => "worker-tls",
             Self::Backup => "backup-tls",
+            Self::Trust => "trust",
         }
     }
 }
@@ -75,7 +81,7 @@ pub(super) fn plan(mut secrets: Secrets, inputs: &Inputs<'_>) -> Result<Secrets,
 
     let mut token = None;
     for (purpose, data) in &mut secrets {
-        data.insert(CA.to_owned(), trust.certificates_pem());
+        let old_authorities = data.insert(CA.to_owned(), trust.certificates_pem());
         match purpose {
             Purpose::Authority => {
                 data.insert(CRL.to_owned(), trust.revocations_pem());
@@ -87,9 +93,13 @@ pub(super) fn plan(mut secrets: Secrets, inputs: &Inputs<'_>) -> Result<Secrets,
                 let subject = Subject::Node(inputs.release.to_owned());
                 renew(data, &trust, subject, inputs.hosts, inputs.now)?;
 
+                // The CA may have been replaced because this Secret has leaked, and the key can forge any session.
+                if old_authorities.as_ref() != data.get(CA) {
+                    data.remove(SESSION_KEY);
+                }
                 keep_or_generate(data, SESSION_KEY, || STANDARD.encode(random_bytes::<32>()));
-                if let (Some(access), Some(token)) = (&inputs.access, &token) {
-                    data.insert(ACCESS_FILE.to_owned(), access.clone().complete(token));
+                if let Some(token) = &token {
+                    update_access_file(data, inputs.access.clone(), token);
                 }
             }
             Purpose::Worker => {
@@ -104,9 +114,19 @@ pub(super) fn plan(mut secrets: Secrets, inputs: &Inputs<'_>) -> Result<Secrets,
                 &[],
                 inputs.now,
             )?,
+            Purpose::Trust => {}
         }
     }
     Ok(secrets)
+}
+
+/// A replaced admin token takes effect even while the user's part is invalid.
+fn update_access_file(data: &mut SecretData, access: Option<AccessFile>, token: &str) {
+    let last_valid = || AccessFile::parse(data.get(LAST_VALID_ACCESS)?).ok();
+    if let Some(access) = access.or_else(last_valid) {
+        data.insert(LAST_VALID_ACCESS.to_owned(), access.text.clone());
+        data.insert(ACCESS_FILE.to_owned(), access.complete(token));
+    }
 }
 
 /// Generates the key's value if it is missing or blank. Returns the value without surrounding whitespace.

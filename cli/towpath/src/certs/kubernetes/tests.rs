@@ -1,11 +1,13 @@
 use std::path::Path;
+use std::time::Instant;
 
 use towpath_server::hash_token;
 use towpath_transport::{Authority, ClientAuth, ParsedCertificate, PemFile, PemFiles, unix_seconds};
 use yaml_serde::Value;
 
-use super::access::AccessFile;
+use super::access::{AccessError, AccessFile, SESSION_KEY};
 use super::plan::{ACCESS_FILE, CERTIFICATE, DAY_SECONDS, Inputs, Purpose, SecretData, Secrets, TOKEN, plan};
+use super::{KubernetesError, PROPAGATION_TIME, Pass, Progress};
 use crate::certs::{CA, CA_KEY, CRL};
 
 use Purpose::{Admin, Backup, Node, Worker};
@@ -241,6 +243,9 @@ fn removed_ca_key_rotates_the_ca_in_steps_that_wait_for_the_pods() {
     }
 
     assert!(!accepts(&release.secrets[&Node], &original[&Worker]));
+    assert_ne!(release.secrets[&Node][SESSION_KEY], original[&Node][SESSION_KEY]);
+    let only_authorities = SecretData::from([(CA.to_owned(), release.secrets[&Node][CA].clone())]);
+    assert_eq!(release.secrets[&Purpose::Trust], only_authorities);
     assert_eq!(release.secrets[&Admin][TOKEN], original[&Admin][TOKEN]);
     assert_eq!(release.plan(true), release.secrets);
 }
@@ -290,12 +295,12 @@ fn access_file_stays_while_its_inputs_are_missing_but_certificates_renew() {
 #[test]
 fn users_entries_take_precedence_but_health_stays_open() {
     let own = "{open: [], sessions: {minutes: 5}, tenants: {a: {connectors: [a]}}, \
-        users: {admin: {certificate: true, roles: [viewer]}, ann: {password: x, roles: [admin]}}}";
+        users: {admin: {certificate: true, roles: [viewer]}, ann: {certificate: true, roles: [admin]}}}";
 
     let merged = AccessFile::parse(own).unwrap().complete("token");
 
     let expected = "{open: [health], sessions: {minutes: 5, key_file: session.key}, tenants: {a: {connectors: [a]}}, \
-        users: {admin: {certificate: true, roles: [viewer]}, ann: {password: x, roles: [admin]}, \
+        users: {admin: {certificate: true, roles: [viewer]}, ann: {certificate: true, roles: [admin]}, \
         towpath-backup: {certificate: true, roles: [admin]}}}";
     assert_eq!(
         yaml_serde::from_str::<Value>(&merged).unwrap(),
@@ -311,8 +316,86 @@ fn bad_access_file_is_reported_without_its_values() {
         ("open: s3cret", "`open` is a list"),
         ("users: {a: s3cret, a: s3cret}", "duplicate key"),
         ("open: []\nusers: s3cret: x", "line 2"),
+        ("users: {a: {password: s3cret, roles: []}}", "must be a hash"),
+        (
+            "users: {a: {certificate: true, roles: [admn]}}",
+            "`admn` is not a role",
+        ),
+        ("sessions: {minutes: 0}", "`sessions.minutes` must be"),
+        (
+            "oidc: {issuer: i, audience: a, groups: {}, jwks_url: x}",
+            "`oidc.jwks_url` must",
+        ),
+        ("tenants: {a: {connectors: []}}", "`tenants.a.connectors` needs"),
+        ("oidc: {groups: {123456789012345678901: [admin]}}", "quote it"),
     ] {
         let error = AccessFile::parse(text).unwrap_err().to_string();
         assert!(error.contains(named) && !error.contains("s3cret"), "{error}");
     }
+}
+
+#[test]
+fn access_file_may_name_files_that_only_the_nodes_have() {
+    let text = "{password_file: absent, oidc: {issuer: 'https://idp.invalid', jwks_url: 'https://idp.invalid/keys', \
+        ca_file: absent, groups: {}, sso: {client_id: 1, client_secret_file: absent, redirect_url: 'https://a.invalid/ui'}}}";
+
+    AccessFile::parse(text).unwrap();
+}
+
+#[test]
+fn names_that_look_like_numbers_or_booleans_stay_as_written() {
+    for name in ["1.10", "1e3", "0x1F", "+4912345", "007", "True", "null"] {
+        let text = format!(
+            "\u{feff}users:\n  {name}: {{certificate: True, roles: [viewer]}}\ntenants: {{a: {{connectors: [{name}]}}}}"
+        );
+
+        let merged = AccessFile::parse(&text).unwrap().complete("token");
+
+        let merged: Value = yaml_serde::from_str(&merged).unwrap();
+        assert_eq!(merged["users"][name]["certificate"], true, "{name}");
+        assert_eq!(merged["tenants"]["a"]["connectors"][0], name);
+    }
+}
+
+#[test]
+fn replaced_token_takes_effect_while_the_users_part_is_invalid() {
+    for last_valid in ["", "users: {ann: {certificate: true, roles: [viewer]}}"] {
+        let mut release = Release::empty();
+        release.access = Some(AccessFile::parse(last_valid).unwrap());
+        release.pass(false);
+        let mut expected = release.access_file();
+        release.access = None;
+        release.data(Admin).remove(TOKEN);
+
+        release.pass(false);
+
+        expected["users"]["admin"]["token"] = hash_token(&release.secrets[&Admin][TOKEN]).into();
+        assert_eq!(release.access_file(), expected);
+    }
+}
+
+#[test]
+fn ca_rotation_finishes_before_an_invalid_access_file_ends_the_process() {
+    let mut release = Release::installed();
+    let original = release.secrets.clone();
+    release.access = None;
+    release.data(Purpose::Authority).remove(CA_KEY);
+    let mut now = Instant::now();
+    let deadline = now + PROPAGATION_TIME * 4;
+    let mut progress = Progress::new(now);
+
+    loop {
+        let before = release.pass(progress.is_settled(now));
+        let pass = Pass {
+            has_updated: before != release.secrets,
+            access_error: Some(KubernetesError::Access("users".to_owned(), AccessError::Shape)),
+        };
+        let Ok(wait) = progress.record(Ok(pass), now) else {
+            break;
+        };
+        now += wait;
+        assert!(now < deadline, "the process never exits");
+    }
+
+    assert!(!accepts(&release.secrets[&Node], &original[&Worker]));
 }
