@@ -62,10 +62,11 @@ struct Validity {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Adds a certificate to the revocation list, crl.pem
+    /// Adds certificates to the revocation list, crl.pem
     Revoke {
-        /// The certificate's file
-        file: PathBuf,
+        /// The certificates' files
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
     },
     /// Prints a join token, which can be exchanged once for a certificate. Takes `--hosts` and `--days` too
     Token {
@@ -120,9 +121,12 @@ pub(crate) async fn run(args: CertsArgs, printer: &mut Printer) -> Result<(), Ce
     let dir = &args.dir;
     match &args.command {
         None => issue(&args, printer)?,
-        Some(Command::Revoke { file }) => {
-            let list = open(dir)?.revoke(&in_folder(dir, CRL), &PemFile::new("revoke", file))?;
-            write(&dir.join(CRL), &list, PUBLIC)?;
+        Some(Command::Revoke { files }) => {
+            let authority = open(dir)?;
+            for file in files {
+                let list = authority.revoke(&in_folder(dir, CRL), &PemFile::new("revoke", file))?;
+                write(&dir.join(CRL), &list, PUBLIC)?;
+            }
             printer.line(&format!(
                 "revoked; copy {} to every node and worker",
                 dir.join(CRL).display()

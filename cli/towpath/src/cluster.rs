@@ -16,7 +16,7 @@ use towpath_transport::AuthorityError;
 use towpath_types::SettingError;
 
 use self::address::{Host, Ports};
-use self::certificates::{Certificates, VALID_DAYS};
+use self::certificates::{Certificates, RENEWAL_DAYS};
 use self::folder::{ADMIN_CERTIFICATE, ADMIN_PASSWORD, Folder};
 use self::inventory::{Inventory, InventoryError, Machine};
 use crate::certs::{CA, CertsError};
@@ -35,7 +35,7 @@ pub(crate) enum ClusterCommand {
 pub(crate) struct InitArgs {
     /// The cluster's folder. Its name is also used for the workers' group.id, the offsets topic and kcctl's context
     folder: PathBuf,
-    /// Comma-separated host names or IP addresses of control plane nodes to add. The total must be odd
+    /// Comma-separated host names or IP addresses of control plane nodes to add. The total must then be odd
     #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
     nodes: Vec<Host>,
     /// Comma-separated host names or IP addresses of workers to add
@@ -47,14 +47,14 @@ pub(crate) struct InitArgs {
     /// Other names at which users reach the nodes, such as a load balancer's. Every node's certificate lists them
     #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
     aliases: Vec<Host>,
-    /// The nodes' REST, gRPC and Raft ports, and the workers' admin port. Keep the gRPC and Raft ports once the cluster
-    /// has started [default: 8083,7083,7084,8084]
+    /// The nodes' REST, gRPC and Raft ports, and the workers' admin port. Only the first run can set them
+    /// [default: 8083,7083,7084,8084]
     #[arg(long)]
     ports: Option<Ports>,
     /// Hosts or aliases to remove. Revokes a host's certificates, and deletes its folder
     #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
     remove: Vec<Host>,
-    /// Issue all certificates again. The old ones stay valid until they expire
+    /// Issue all certificates again, not only those in the last third of their lifetime. The old ones stay valid until they expire
     #[arg(long)]
     renew: bool,
     /// Allow a node and a worker on one host, although connectors can then read the node's key and act as an admin
@@ -66,6 +66,18 @@ pub(crate) struct InitArgs {
 pub(crate) enum InitError {
     #[error(transparent)]
     Inventory(#[from] InventoryError),
+    #[error(
+        "`{}` has no cluster.json: to change a cluster, check the folder's path; to create one, pass `--nodes`, `--workers` and `--brokers`, and no `--remove`",
+        .0.display()
+    )]
+    NoCluster(PathBuf),
+    #[error(
+        "`{}` has the files of machines, but no cluster.json: put that file back, or delete the folder if the cluster has never started",
+        .0.display()
+    )]
+    MissingInventory(PathBuf),
+    #[error("the nodes would reject `{}`: {problem}", .file.display())]
+    Access { file: PathBuf, problem: String },
     #[error("`{}` cannot be read", .0.display())]
     Read(PathBuf, #[source] io::Error),
     #[error("`{}` cannot be changed", .0.display())]
@@ -93,6 +105,15 @@ pub(crate) enum InitError {
     Pem(#[from] SettingError),
 }
 
+impl InitArgs {
+    fn describes_new_cluster(&self) -> bool {
+        !self.nodes.is_empty()
+            && !self.workers.is_empty()
+            && !self.brokers.is_empty()
+            && self.remove.is_empty()
+    }
+}
+
 pub(crate) fn run(command: &ClusterCommand, printer: &mut Printer) -> Result<(), InitError> {
     let ClusterCommand::Init(args) = command;
     printer.line(&init(args)?.join("\n"));
@@ -104,7 +125,9 @@ fn init(args: &InitArgs) -> Result<Vec<String>, InitError> {
     let folder = Folder::new(&args.folder);
     let mut inventory = match folder.read_inventory()? {
         Some(inventory) => inventory,
-        None => Inventory::new(&args.folder)?,
+        None if folder.has_cluster() => return Err(InitError::MissingInventory(args.folder.clone())),
+        None if !args.describes_new_cluster() => return Err(InitError::NoCluster(args.folder.clone())),
+        None => Inventory::new(&args.folder, args.ports.unwrap_or_default())?,
     };
     let removed = inventory.update(args)?;
     let machines = inventory.machines();
@@ -113,6 +136,7 @@ fn init(args: &InitArgs) -> Result<Vec<String>, InitError> {
     let mut certificates = Certificates::open(&folder, args.renew)?;
     folder.create_shared_files(&inventory.name)?;
     // Check before anything is revoked or replaced, so that a refusal leaves all machines as they were.
+    folder.check_access_file()?;
     for machine in &machines {
         folder.check_edits(machine, &inventory)?;
     }
@@ -122,6 +146,10 @@ fn init(args: &InitArgs) -> Result<Vec<String>, InitError> {
         certificates.revoke(machine)?;
         folder.remove(machine, &mut inventory)?;
         lines.push(describe_removal(machine));
+    }
+    // A removed node has the key, which can forge any user's session.
+    if removed.iter().any(|machine| machine.node.is_some()) {
+        folder.replace_session_key()?;
     }
 
     for machine in &machines {
@@ -141,11 +169,13 @@ fn init(args: &InitArgs) -> Result<Vec<String>, InitError> {
     folder.write_inventory(&inventory)?;
 
     lines.push(String::new());
-    if certificates.has_issued() {
-        lines.push(format!(
-            "The new certificates expire in {VALID_DAYS} days. Before then, run this command with --renew."
-        ));
+    if inventory.nodes.len().is_multiple_of(2) {
+        lines.push("The number of nodes is even: add or remove one more node next.".to_owned());
     }
+    lines.push(format!(
+        "The first certificate to expire has {} days left. Run this command in its last {RENEWAL_DAYS} days to renew it.",
+        certificates.fewest_days_left()
+    ));
     lines.extend(next_steps(&folder, &inventory));
     Ok(lines)
 }
@@ -153,7 +183,9 @@ fn init(args: &InitArgs) -> Result<Vec<String>, InitError> {
 fn describe_removal(machine: &Machine) -> String {
     let removed = format!("{} ({}): removed and revoked", machine.host, machine.roles());
     match machine.node {
-        Some(id) => format!("{removed}; run `kcctl cluster remove {id}` before you copy the folders"),
+        Some(id) => format!(
+            "{removed}; run `kcctl cluster remove {id}` before you copy the folders. If this machine becomes a new node, empty its data directory first"
+        ),
         None => removed,
     }
 }

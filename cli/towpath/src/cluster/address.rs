@@ -19,7 +19,7 @@ pub(super) enum Host {
     Name(String),
 }
 
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ports {
     pub(super) rest: u16,
     pub(super) grpc: u16,
@@ -104,6 +104,12 @@ impl Default for Ports {
             raft: 7084,
             worker: 8084,
         }
+    }
+}
+
+impl fmt::Display for Ports {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{},{},{},{}", self.rest, self.grpc, self.raft, self.worker)
     }
 }
 

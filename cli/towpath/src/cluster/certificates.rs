@@ -15,7 +15,10 @@ use super::folder::{ADMIN_CERTIFICATE, Folder, create_private_folder};
 use super::inventory::Machine;
 use crate::certs::{self, CA, CA_KEY, CRL, PUBLIC, SECRET};
 
-pub(super) const VALID_DAYS: u64 = 365;
+const DAY_SECONDS: u64 = 86_400;
+const VALID_DAYS: u64 = 365;
+/// A certificate is renewed when a third of its lifetime is left.
+pub(super) const RENEWAL_DAYS: u64 = VALID_DAYS / 3;
 const NODE_CERTIFICATE: &str = "node.pem";
 const WORKER_CERTIFICATE: &str = "worker.pem";
 const ISSUED: &str = "issued";
@@ -25,7 +28,8 @@ pub(super) struct Certificates<'a> {
     folder: &'a Folder<'a>,
     authority: Authority,
     renews_all: bool,
-    has_issued: bool,
+    /// The earliest expiry of the certificates that were kept or issued, in seconds since the Unix epoch.
+    earliest_expiry: u64,
 }
 
 impl<'a> Certificates<'a> {
@@ -42,12 +46,12 @@ impl<'a> Certificates<'a> {
             folder,
             authority: certs::open_or_create(folder.path(), |_| {})?,
             renews_all,
-            has_issued: false,
+            earliest_expiry: u64::MAX,
         })
     }
 
-    pub(super) fn has_issued(&self) -> bool {
-        self.has_issued
+    pub(super) fn fewest_days_left(&self) -> u64 {
+        days_until(self.earliest_expiry)
     }
 
     /// Issues the certificates that a machine needs, and returns their file names.
@@ -73,8 +77,7 @@ impl<'a> Certificates<'a> {
         let mut issued = Vec::new();
         for (name, request) in wanted {
             let file = self.folder.of(host).join(name);
-            if self.is_needed(&file, &request)? {
-                self.issue(&file, &request, &self.copies_of(host))?;
+            if self.keep_or_issue(&file, &request, &self.copies_of(host))? {
                 issued.push(name);
             }
         }
@@ -84,9 +87,7 @@ impl<'a> Certificates<'a> {
     pub(super) fn issue_for_admin(&mut self) -> Result<(), InitError> {
         let file = self.folder.file(ADMIN_CERTIFICATE);
         let request = request(Subject::User("admin".to_owned()), Vec::new());
-        if self.is_needed(&file, &request)? {
-            self.issue(&file, &request, &self.folder.file(ISSUED))?;
-        }
+        self.keep_or_issue(&file, &request, &self.folder.file(ISSUED))?;
         Ok(())
     }
 
@@ -107,10 +108,26 @@ impl<'a> Certificates<'a> {
         self.folder.file(ISSUED).join(host.to_string())
     }
 
-    /// Whether `file` is missing, expired or revoked, does not meet the request, or is to be renewed.
-    fn is_needed(&self, file: &Path, request: &CertificateRequest) -> Result<bool, InitError> {
+    /// Returns whether it has issued a certificate.
+    fn keep_or_issue(
+        &mut self,
+        file: &Path,
+        request: &CertificateRequest,
+        copies: &Path,
+    ) -> Result<bool, InitError> {
+        let kept = self.expiry_if_kept(file, request)?;
+        if kept.is_none() {
+            self.issue(file, request, copies)?;
+        }
+
+        self.earliest_expiry = self.earliest_expiry.min(kept.unwrap_or(request.expires));
+        Ok(kept.is_none())
+    }
+
+    /// Returns `None` if `file` is missing, revoked or due for renewal, or does not meet the request.
+    fn expiry_if_kept(&self, file: &Path, request: &CertificateRequest) -> Result<Option<u64>, InitError> {
         if self.renews_all || !file.exists() {
-            return Ok(true);
+            return Ok(None);
         }
 
         let files = PemFiles {
@@ -125,10 +142,12 @@ impl<'a> Certificates<'a> {
         let fits = tls.verify_own_certificate().is_ok()
             && tls.subject().as_ref() == Some(&request.subject)
             && request.hosts.iter().all(|host| hosts.contains(host));
-        Ok(!fits)
+        Ok(tls
+            .expires()
+            .filter(|expires| fits && days_until(*expires) > RENEWAL_DAYS))
     }
 
-    fn issue(&mut self, file: &Path, request: &CertificateRequest, copies: &Path) -> Result<(), InitError> {
+    fn issue(&self, file: &Path, request: &CertificateRequest, copies: &Path) -> Result<(), InitError> {
         let key = PrivateKey::generate()?;
         let certificate = self.authority.certify(request, key.public_key())?;
 
@@ -137,7 +156,6 @@ impl<'a> Certificates<'a> {
         certs::write(&copies.join(copy), &certificate, PUBLIC)?;
 
         certs::write(file, &(certificate + &key.to_pem()), SECRET)?;
-        self.has_issued = true;
         Ok(())
     }
 }
@@ -146,8 +164,12 @@ fn request(subject: Subject, hosts: Vec<String>) -> CertificateRequest {
     CertificateRequest {
         subject,
         hosts,
-        expires: unix_seconds() + VALID_DAYS * 86_400,
+        expires: unix_seconds() + VALID_DAYS * DAY_SECONDS,
     }
+}
+
+fn days_until(time: u64) -> u64 {
+    time.saturating_sub(unix_seconds()).div_ceil(DAY_SECONDS)
 }
 
 fn pem(path: &Path) -> PemFile {

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest as _, Sha256};
 use towpath_config_files::properties;
-use towpath_server::hash_password;
+use towpath_server::{check_access_file, hash_password};
 use towpath_transport::random_bytes;
 
 use super::InitError;
@@ -80,7 +80,7 @@ impl<'a> Folder<'a> {
     pub(super) fn create_shared_files(&self, cluster: &str) -> Result<(), InitError> {
         self.create_file(NODE_SETTINGS, settings::SHARED_BY_NODES)?;
         self.create_file(WORKER_SETTINGS, &settings::shared_by_workers(cluster))?;
-        self.create_file(SESSION_KEY, &(STANDARD.encode(random_bytes::<32>()) + "\n"))?;
+        self.create_file(SESSION_KEY, &new_session_key())?;
 
         // The password belongs to the access file. Once that exists, the user may delete the password's file.
         if !self.file(ACCESS_FILE).exists() {
@@ -94,6 +94,16 @@ impl<'a> Folder<'a> {
             self.create_file(ACCESS_FILE, &settings::access_file(&hash_password(password)))?;
         }
         Ok(())
+    }
+
+    pub(super) fn replace_session_key(&self) -> Result<(), InitError> {
+        Ok(write(&self.file(SESSION_KEY), &new_session_key(), SECRET)?)
+    }
+
+    /// A running node ignores an invalid access file, and then cannot restart.
+    pub(super) fn check_access_file(&self) -> Result<(), InitError> {
+        let file = self.file(ACCESS_FILE);
+        check_access_file(&read(&file)?).map_err(|problem| InitError::Access { file, problem })
     }
 
     /// Fails if [`Self::write`] would overwrite text that the user has written.
@@ -215,6 +225,10 @@ fn split_own_lines(text: &str) -> (&str, &str) {
         .rfind(FOOTER)
         .map_or(text.len(), |start| start + FOOTER.len());
     text.split_at(end)
+}
+
+fn new_session_key() -> String {
+    STANDARD.encode(random_bytes::<32>()) + "\n"
 }
 
 fn checksum(text: &str) -> String {

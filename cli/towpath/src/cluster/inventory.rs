@@ -55,11 +55,23 @@ pub(crate) enum InventoryError {
         "`{0}` would run a node and a worker, so connectors could read the node's key and act as an admin: use separate hosts, or accept that with `--allow-shared-hosts`"
     )]
     SharedHost(String),
+    #[error(
+        "only {kept} of the cluster's {previous} nodes would stay, which is not a majority, so the cluster would lose its state: remove or replace one node at a time, and apply each step before the next. If the cluster has never started, delete its folder instead"
+    )]
+    LostMajority { kept: usize, previous: usize },
+    #[error(
+        "the cluster's only node cannot be replaced, because the new one would start empty: take a backup, write a new folder of the same name, and restore the backup there, as \"Back up and restore\" in docs/operate/recover.md describes. If the cluster has never started, delete its folder instead"
+    )]
+    OnlyNode,
+    #[error(
+        "`--ports` cannot change the cluster's ports, which are {0}, because its machines would lose each other: omit the option. If the cluster has never started, delete its folder instead"
+    )]
+    Ports(String),
 }
 
 impl Inventory {
     /// Returns a cluster without machines, which is named after its folder.
-    pub(super) fn new(folder: &Path) -> Result<Self, InventoryError> {
+    pub(super) fn new(folder: &Path, ports: Ports) -> Result<Self, InventoryError> {
         let absolute = std::path::absolute(folder).unwrap_or_default();
         let name = absolute.file_name().unwrap_or_default().to_string_lossy();
 
@@ -73,6 +85,7 @@ impl Inventory {
         }
         Ok(Self {
             name: name.into_owned(),
+            ports,
             ..Self::default()
         })
     }
@@ -83,7 +96,11 @@ impl Inventory {
         check_unique("--nodes", &args.nodes)?;
         check_unique("--workers", &args.workers)?;
         check_unique("--remove", &args.remove)?;
+        if args.ports.is_some_and(|ports| ports != self.ports) {
+            return Err(InventoryError::Ports(self.ports.to_string()));
+        }
 
+        let previous_nodes: Vec<u64> = self.nodes.keys().copied().collect();
         let mut removed = Vec::new();
         for host in &args.remove {
             removed.extend(self.remove(host)?);
@@ -104,9 +121,9 @@ impl Inventory {
         if !args.brokers.is_empty() {
             self.brokers.clone_from(&args.brokers);
         }
-        self.ports = args.ports.unwrap_or(self.ports);
 
         self.check_complete()?;
+        self.check_nodes(&previous_nodes)?;
         Ok(removed)
     }
 
@@ -180,8 +197,29 @@ impl Inventory {
                 return Err(InventoryError::Missing(what));
             }
         }
+        Ok(())
+    }
 
-        if self.nodes.len().is_multiple_of(2) {
+    /// Checks the change from the nodes with these IDs to the current ones.
+    fn check_nodes(&self, previous_ids: &[u64]) -> Result<(), InventoryError> {
+        let previous = previous_ids.len();
+        let kept = previous_ids
+            .iter()
+            .filter(|id| self.nodes.contains_key(id))
+            .count();
+        let has_added = self.nodes.len() > kept;
+
+        // Two running nodes can agree on the removal of one, which is the last step of shrinking to a single node.
+        let is_last_step = previous == 2 && !has_added;
+        if previous == 1 && kept == 0 {
+            return Err(InventoryError::OnlyNode);
+        }
+        if previous > 0 && kept * 2 <= previous && !is_last_step {
+            return Err(InventoryError::LostMajority { kept, previous });
+        }
+
+        // A cluster that shrinks one node at a time passes through an even number.
+        if has_added && self.nodes.len().is_multiple_of(2) {
             let hosts: Vec<_> = self.nodes.values().map(Host::to_string).collect();
             return Err(InventoryError::EvenNodes {
                 count: hosts.len(),

@@ -9,7 +9,7 @@ use std::process::Command;
 use clap::Parser;
 use tempfile::TempDir;
 use towpath_config_files::properties;
-use towpath_transport::{ClientAuth, PemFile, PemFiles, Tls};
+use towpath_transport::{CertificateRequest, ClientAuth, PemFile, PemFiles, Subject, Tls, unix_seconds};
 use towpath_types::Chain;
 
 use super::*;
@@ -351,9 +351,12 @@ fn removal_revokes_every_certificate_of_the_host_and_retires_its_id() {
     cluster.write("first.pem", &cluster.read("machines/n3/node.pem"));
     cluster.init("--renew").unwrap();
     cluster.write("second.pem", &cluster.read("machines/n3/node.pem"));
+    let session_key = cluster.read("machines/n3/session.key");
 
     let printed = cluster.init("--remove n3 --nodes n4").unwrap();
 
+    assert!(!cluster.files().values().any(|text| *text == session_key));
+    assert!(printed.contains("empty its data directory"), "{printed}");
     assert!(printed.contains("`kcctl cluster remove 3`"), "{printed}");
     assert!(!cluster.is_accepted("first.pem") && !cluster.is_accepted("second.pem"));
     assert!(cluster.is_accepted("machines/n2/node.pem"));
@@ -362,6 +365,79 @@ fn removal_revokes_every_certificate_of_the_host_and_retires_its_id() {
         cluster.setting("n4/control-plane.env", "TOWPATH_INITIAL_MEMBERS"),
         "1=n1:7084/7083,2=n2:7084/7083,4=n4:7084/7083"
     );
+}
+
+#[test]
+fn run_that_keeps_no_majority_of_the_nodes_is_refused() {
+    let cluster = Cluster::new(THREE_NODES);
+
+    cluster.refuses(
+        "--remove n1,n2,n3 --nodes n4,n5,n6",
+        "only 0 of the cluster's 3 nodes",
+    );
+    cluster.refuses("--remove n1,n2 --nodes n4,n5", "only 1 of the cluster's 3 nodes");
+    cluster.refuses("--remove n1,n2 --nodes n1,n2", "only 1 of the cluster's 3 nodes");
+    cluster.refuses("--remove n1,n2", "one node at a time");
+}
+
+#[test]
+fn cluster_shrinks_in_steps_to_one_node_which_cannot_be_replaced() {
+    let cluster = Cluster::new("--nodes n1,n2,n3,n4,n5 --workers w1 --brokers kafka:9092");
+
+    cluster.init("--remove n4,n5").unwrap();
+    cluster.init("--remove n3").unwrap();
+    assert!(cluster.init("").unwrap().contains("number of nodes is even"));
+    cluster.refuses("--remove n2 --nodes n6,n7", "only 1 of the cluster's 2 nodes");
+    cluster.init("--remove n2").unwrap();
+
+    let members = cluster.setting("n1/control-plane.env", "TOWPATH_INITIAL_MEMBERS");
+    assert_eq!(members, "1=n1:7084/7083");
+    cluster.refuses("--remove n1 --nodes n6", "take a backup");
+    cluster.refuses("--remove n1", "no nodes");
+}
+
+#[test]
+fn access_file_that_the_nodes_would_reject_reaches_no_machine() {
+    let cluster = Cluster::new(THREE_NODES);
+    let valid = cluster.read("access.yaml");
+
+    for (user, expected) in [
+        ("bob: {certificate: true, roles: [admn]}", "`admn` is not a role"),
+        (
+            "123456789012345678901: {certificate: true, roles: []}",
+            "too long: quote it",
+        ),
+    ] {
+        cluster.write("access.yaml", &format!("{valid}  {user}\n"));
+        cluster.refuses("--renew --remove w2", expected);
+    }
+}
+
+#[test]
+fn earliest_expiry_is_printed_and_renewed_in_the_last_third_of_the_lifetime() {
+    let cluster = Cluster::new(THREE_NODES);
+    let authority = crate::certs::open_or_create(&cluster.folder, |_| {}).unwrap();
+
+    for (days, worker, expected) in [(130, "w3", "130 days left"), (120, "w4", "365 days left")] {
+        let request = CertificateRequest {
+            subject: Subject::Worker("w1".to_owned()),
+            hosts: Vec::new(),
+            expires: unix_seconds() + days * 86_400,
+        };
+        cluster.write("machines/w1/worker.pem", &authority.issue(&request).unwrap());
+
+        let printed = cluster.init(&format!("--workers {worker}")).unwrap();
+
+        assert!(printed.contains(expected), "{printed}");
+    }
+}
+
+#[test]
+fn lost_inventory_is_not_replaced() {
+    let cluster = Cluster::new(THREE_NODES);
+    fs::remove_file(cluster.folder.join("cluster.json")).unwrap();
+
+    cluster.refuses(THREE_NODES, "no cluster.json: put that file back");
 }
 
 #[test]
@@ -399,9 +475,14 @@ fn node_and_worker_share_a_host_only_on_request() {
 fn unusable_lists_are_refused_before_anything_is_written() {
     let new = Cluster::empty("prod");
     for (options, expected) in [
-        ("--workers w1 --brokers k:1", "no nodes"),
-        ("--nodes n1 --brokers k:1", "no workers"),
-        ("--nodes n1 --workers w1", "no brokers"),
+        ("", "has no cluster.json"),
+        ("--workers w1 --brokers k:1", "has no cluster.json"),
+        ("--nodes n1 --brokers k:1", "has no cluster.json"),
+        ("--nodes n1 --workers w1", "has no cluster.json"),
+        (
+            "--nodes n4 --workers w1 --brokers k:1 --remove n3",
+            "has no cluster.json",
+        ),
         ("--nodes n1,n2 --workers w1 --brokers k:1", "2 nodes (n1, n2)"),
         ("--nodes n1,n2,N1. --workers w1 --brokers k:1", "`n1` twice"),
         ("--nodes n1 --workers ::1,[0::1] --brokers k:1", "`::1` twice"),
@@ -415,7 +496,9 @@ fn unusable_lists_are_refused_before_anything_is_written() {
 
     let existing = Cluster::new(THREE_NODES);
     existing.refuses("--nodes n1,n2,typo", "4 nodes (n1, n2, n3, typo)");
-    existing.refuses("--remove n3", "2 nodes");
+    existing.refuses("--remove w1,w2", "no workers");
+    existing.refuses("--ports 8083,7083,7085,8084", "which are 8083,7083,7084,8084");
+    existing.init("--ports 8083,7083,7084,8084").unwrap();
     existing.refuses("--remove n9", "not a host or an alias");
 }
 
