@@ -32,22 +32,27 @@ async fn the_examples_of_the_grpc_guide_run_with_tls_and_a_token() {
     Services::install(&[Service::Python, Service::Protoc])
         .await
         .unwrap();
-    let (shell, ports) = (Shell::new().await, ports());
-    let setup = r#"towpath certs
-        towpath credentials token > team.token
-        echo "users: {team: {token: '$(tail -1 team.token)', roles: ['editor:orders-*']}}" > access.yaml"#;
-    shell.run(setup).unwrap();
-    let flags = "--require-tls --tls-cert certs/node-1.pem --tls-ca certs/ca.pem --access-file access.yaml";
-    let _node = shell.node(1, ports, flags);
-    let address = format!("127.0.0.1:{}", ports[1]);
-    let tls = worker_tls("certs/worker-w1.pem");
-    let settings = format!("control.plane.endpoints={address} offset.flush.interval.ms=200 {tls}");
-    let _worker = shell.worker("w1", &settings);
-    let plugins = format!(
-        "{CURL} -H \"Authorization: Bearer $(head -1 team.token)\" https://127.0.0.1:{}/connector-plugins",
-        ports[0]
+    let shell = Shell::new().await;
+    let [rest, grpc, peer] = ports();
+    let admin = free_port().unwrap();
+    // The rehearsal of `docs/operate/cluster.md`, with one node, and with a name that is unique on the shared broker.
+    let name = format!("grpc-{}-{rest}", std::process::id());
+    let rehearsal = format!(
+        "towpath cluster init {name} --nodes 127.0.0.1 --workers 127.0.0.11,127.0.0.12 --brokers {} \
+            --ports {rest},{grpc},{peer},{admin}
+         sed -i 's#/etc/towpath#/proc/self/cwd#; s#/var/lib/towpath/control-plane#.#; s/factor=3/factor=1/' \
+            {name}/*.{{env,properties}}
+         towpath cluster init {name} | sed -n '/^  kcctl/,$p' | sh -e",
+        shell.kafka
     );
-    shell.until(&format!("{plugins} | grep FileStreamSource")).await;
+    shell.run(&rehearsal).unwrap();
+
+    let start =
+        |host: &str, command: &str| shell.start(host, &format!("env -C {name}/machines/{host} {command}"));
+    let settings = format!("$(grep ^TOWPATH {name}/machines/127.0.0.1/control-plane.env)");
+    let _node = start("127.0.0.1", &format!("{settings} towpath-control-plane"));
+    let _workers = ["127.0.0.11", "127.0.0.12"].map(|host| start(host, "towpath-worker worker.properties"));
+    shell.until("kcctl get workers | grep -c LIVE | grep -x 2").await;
 
     let services = Services::require(&[Service::Postgres]).await.unwrap();
     let source = Postgres::create(&services, "grpc_original").await;
@@ -58,12 +63,16 @@ async fn the_examples_of_the_grpc_guide_run_with_tls_and_a_token() {
 
     let page = std::fs::read_to_string(repository_root().join("docs/develop/grpc.md")).unwrap();
     let script: String = blocks(&page, "sh").collect();
+    let script = script
+        .replace("127.0.0.1:7083", &format!("127.0.0.1:{grpc}"))
+        .replace("production", &name);
     let script = format!(
-        "export SOURCE_URL={} TARGET_URL={}\n{script}",
+        "export SOURCE_URL={} TARGET_URL={} PATH={}:$PATH\n{script}",
         source.url(),
-        copy.url()
+        copy.url(),
+        binary("towpath").unwrap().parent().unwrap().display()
     );
-    let printed = run_with_generators(&shell, &script.replace("127.0.0.1:7083", &address));
+    let printed = run_with_generators(&shell, &script);
 
     assert_eq!(blocks(&page, "text").count(), 3);
     assert_eq!(printed, blocks(&page, "text").collect::<String>());
