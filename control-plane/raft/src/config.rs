@@ -17,8 +17,6 @@ pub struct RaftConfig {
     pub member: Member,
     /// The data directory. It must not be shared with another node.
     pub dir: PathBuf,
-    /// The backup that the node is told to restore. The store only compares it with that of the first start.
-    pub backup: Option<PathBuf>,
     pub timing: Timing,
     pub log: LogLimits,
     /// Opens connections to the other nodes.
@@ -32,7 +30,6 @@ impl RaftConfig {
             node,
             member,
             dir: dir.into(),
-            backup: None,
             timing: Timing::default(),
             log: LogLimits::default(),
             dialer: Dialer::default(),

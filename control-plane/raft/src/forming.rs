@@ -15,11 +15,11 @@ use towpath_types::NodeId;
 
 use crate::opening::OpenError;
 use crate::peer_disks::PeerDisks;
-use crate::peers::Peer;
+use crate::peers::{Peer, failure_reason};
 use crate::types::{LogId, Member, Raft, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
 /// Long enough for a first lookup and a TLS handshake.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node ID that no real node has.
 const NO_NODE: u64 = u64::MAX;
@@ -29,9 +29,12 @@ const NO_NODE: u64 = u64::MAX;
 pub(crate) struct Survey {
     /// The disks of the members that have no log.
     empty: BTreeMap<u64, String>,
-    /// The members that belong to a group.
+    /// The members that have a log.
     pub(crate) in_use: Vec<NodeId>,
-    pub(crate) silent: Vec<NodeId>,
+    /// The addresses at which a node with another ID or group answers, with its reason.
+    pub(crate) refusing: BTreeMap<NodeId, String>,
+    /// The members that do not answer, with the error.
+    pub(crate) silent: BTreeMap<NodeId, String>,
 }
 
 impl Survey {
@@ -49,16 +52,19 @@ impl Survey {
                     survey.empty.insert(node.get(), identity.disk);
                 }
                 Ok(_) => survey.in_use.push(node),
-                // It has another ID or group. If this node asks it to join, its leader gives the details.
-                Err(status) if status.code() == Code::FailedPrecondition => survey.in_use.push(node),
-                Err(_) => survey.silent.push(node),
+                Err(status) if status.code() == Code::FailedPrecondition => {
+                    survey.refusing.insert(node, failure_reason(&status));
+                }
+                Err(status) => {
+                    survey.silent.insert(node, failure_reason(&status));
+                }
             }
         }
         survey
     }
 
-    pub(crate) fn is_all_empty(&self) -> bool {
-        self.in_use.is_empty() && self.silent.is_empty()
+    fn is_all_empty(&self) -> bool {
+        self.in_use.is_empty() && self.refusing.is_empty() && self.silent.is_empty()
     }
 
     /// Forms the group, with `state` if there is one. Does nothing if a leader has contacted this node in the meantime.

@@ -64,6 +64,7 @@ pub use memory::MemoryStore;
 pub use node::RaftStore;
 pub use opening::OpenError;
 pub use peer_disks::IdentityError;
+pub use peers::failure_reason;
 pub use proposals::MAX_CHANGE_BYTES;
 pub use recovery::recover_state;
 pub use replication::NotReplicating;

@@ -18,7 +18,7 @@ use towpath_types::{NodeId, Protocol};
 
 use crate::error_mapper::ErrorMapper;
 use crate::peer_disks::PeerDisks;
-use crate::peers::{Identity, Peer};
+use crate::peers::{Identity, Peer, failure_reason};
 use crate::types::{LogId, Member, Raft};
 use crate::{GroupMember, StoreError};
 
@@ -167,7 +167,10 @@ impl Members {
             refusal(if status.code() == Code::FailedPrecondition {
                 format!("the node at {address} refused: {}", status.message())
             } else {
-                format!("node {node} does not answer at {address}: check that it is running and reachable, then retry")
+                format!(
+                    "node {node} does not answer at {address} ({}): check that it is running and reachable, then retry",
+                    failure_reason(&status)
+                )
             })
         })
     }

@@ -28,7 +28,7 @@ use crate::logins::GroupLogins;
 use crate::machine::{Applied, Machine};
 use crate::members::Members;
 use crate::network::Network;
-use crate::opening::{OpenError, check_backup, open_disk};
+use crate::opening::{OpenError, check_node_id, open_disk};
 use crate::peer_disks::PeerDisks;
 use crate::promise::Promise;
 use crate::proposals::{self, MAX_PENDING, MAX_PENDING_KIB, Proposal, Reply, Work};
@@ -119,7 +119,7 @@ impl RaftStore {
         let vote = vote.map_err(|error| OpenError::Start(error.to_string()))?;
 
         let inherited = log_state.last_log_id.map(|last| last.index);
-        check_backup(&disk, &config, inherited.is_some()).await?;
+        check_node_id(&disk, node, inherited.is_some()).await?;
 
         let raft = Raft::new(node.get(), settings, network, log, machine).await;
         let raft = raft.map_err(|fatal| OpenError::Start(fatal.to_string()))?;
@@ -275,6 +275,7 @@ impl RaftStore {
             standing: &self.standing,
             support,
             election_timeout: self.timing.election_timeout,
+            started_at: Instant::now(),
         };
         joining.run(contacts).await
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_types::NodeId;
 
-use crate::RaftConfig;
 use crate::disk::{Disk, DiskError, Head};
 use crate::machine::LoadError;
 use crate::peer_disks::IdentityError;
@@ -34,16 +33,10 @@ pub enum OpenError {
     #[error("node {node} is not in the list of members: add it to the list, or correct `--node-id`")]
     NotAMember { node: NodeId },
     #[error(
-        "node {node} cannot restore the backup, because node {first} is the first initial member and forms the \
-         group: start only node {first} with `--restore`, and the others with empty data directories"
+        "the data directory belongs to node {stored}, but `--node-id` is {node}: correct the ID or `--data-dir`. To join \
+         a running cluster as node {node}, empty the directory"
     )]
-    NotFirst { node: NodeId, first: NodeId },
-    #[error(
-        "the data directory {} is in use already: it holds the state of a node. Restore into an empty one, or start the \
-         node without `--restore` and `TOWPATH_RESTORE`",
-        dir.display()
-    )]
-    NotEmpty { dir: PathBuf },
+    OtherNode { stored: u64, node: NodeId },
     #[error("{} holds no state: set `--data-dir` to the data directory of a node", dir.display())]
     NoState { dir: PathBuf },
     #[error("could not apply the log of the control plane")]
@@ -69,31 +62,18 @@ pub(crate) async fn open_disk(dir: &Path) -> Result<Disk, DiskError> {
     }
 }
 
-/// Refuses a backup for a node that has state, unless the node was given the same one while it was empty. The setting
-/// can then stay, but an operator who forgets to empty the directory learns that nothing was restored.
-pub(crate) async fn check_backup(
-    disk: &Arc<Disk>,
-    config: &RaftConfig,
-    has_state: bool,
-) -> Result<(), OpenError> {
-    let named = config
-        .backup
-        .as_ref()
-        .map(|path| path.to_string_lossy().into_owned());
-    let is_accepted = disk.run(move |disk| {
-        let stored: Option<String> = disk.get(Head::Backup)?.flatten();
-        if has_state || stored == named {
-            return Ok(named.is_none() || stored == named);
+/// Stores the ID of a node without a log, and otherwise refuses another ID. Earlier releases stored none.
+pub(crate) async fn check_node_id(disk: &Arc<Disk>, node: NodeId, has_log: bool) -> Result<(), OpenError> {
+    let stored = disk.run(move |disk| {
+        if !has_log {
+            disk.put(Head::Node, &node.get())?;
+            disk.sync()?;
         }
-        disk.put(Head::Backup, &named)?;
-        disk.sync().map(|()| true)
+        disk.get::<u64>(Head::Node)
     });
 
-    if is_accepted.await? {
-        Ok(())
-    } else {
-        Err(OpenError::NotEmpty {
-            dir: config.dir.clone(),
-        })
+    match stored.await? {
+        Some(stored) if stored != node.get() => Err(OpenError::OtherNode { stored, node }),
+        _ => Ok(()),
     }
 }

@@ -9,18 +9,25 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex as AsyncMutex;
+use tokio::time::Instant;
 use tonic::Status;
 use towpath_transport::Dialer;
 use towpath_wire::v1::PeerRequest;
 
 use crate::channels::Channels;
 use crate::disk::{Disk, DiskError, Head};
-use crate::types::LogId;
+use crate::types::{LogId, Vote};
+
+/// How long a message for another disk shows that a group exists. Its members poll far more often.
+const MISMATCH_MEMORY: Duration = Duration::from_secs(10);
+
+/// Takes the place of the ID of a disk that has lost entries. No disk has this ID.
+const DISTRUSTED: &str = "distrusted";
 
 /// The persisted group ID and peer disk IDs. A new field needs a serde default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +58,10 @@ struct Kept {
     known: KnownDisks,
     /// The term and revision of the newest message from a leader.
     newest: (u64, u64),
+    /// When a group last addressed this node as the owner of another disk, unless a leader has reached it since.
+    mismatched_at: Option<Instant>,
+    /// The last entry that each node has acknowledged to this one, and the leadership in which it did.
+    acknowledged: BTreeMap<u64, (Vote, LogId)>,
 }
 
 /// Why a node rejects another node's messages.
@@ -58,8 +69,8 @@ struct Kept {
 pub enum IdentityError {
     #[error(
         "the data directory of node {node} is not the one that the group knows: the leader replaces the member if the \
-         node has `--initial-members` or `--join`, and a majority of the nodes runs. If the node has not lost its data, \
-         correct its `--node-id` or `--data-dir`"
+         node has `--initial-members` or `--join`, and a majority of the nodes runs. If that does not happen, run \
+         `kcctl cluster remove {node}`. If the node has not lost its data, correct its `--data-dir`"
     )]
     Disk { node: u64 },
     #[error(
@@ -98,8 +109,6 @@ pub(crate) struct PeerDisks {
     turn: Arc<AsyncMutex<()>>,
     /// The nodes for which an error has been logged. A std mutex: held only briefly.
     logged: Mutex<BTreeSet<u64>>,
-    /// Whether the group has addressed this node as the owner of another disk, since a leader last reached it.
-    is_mismatched: AtomicBool,
     /// The gRPC channels to peers. Stored here because all code that connects to a peer already holds this struct.
     pub(crate) channels: Channels,
 }
@@ -114,10 +123,11 @@ impl PeerDisks {
             kept: Mutex::new(Kept {
                 known: disk.get(Head::Known)?.unwrap_or_default(),
                 newest: (0, 0),
+                mismatched_at: None,
+                acknowledged: BTreeMap::new(),
             }),
             turn: Arc::default(),
             logged: Mutex::default(),
-            is_mismatched: AtomicBool::new(false),
             channels: Channels::new(dialer),
         })
     }
@@ -135,7 +145,9 @@ impl PeerDisks {
     }
 
     pub(crate) fn is_mismatched(&self) -> bool {
-        self.is_mismatched.load(Ordering::Relaxed)
+        self.lock()
+            .mismatched_at
+            .is_some_and(|at| at.elapsed() < MISMATCH_MEMORY)
     }
 
     /// The entry that a candidate's log must reach to get this node's vote, even its own. An admitted node receives the
@@ -151,7 +163,7 @@ impl PeerDisks {
     /// Checks that a message is addressed to this disk and group, and that the sender's disk has not been replaced.
     pub(crate) fn check(&self, request: &PeerRequest) -> Result<(), IdentityError> {
         if is_another(Some(&self.own), &request.target_disk) {
-            self.is_mismatched.store(true, Ordering::Relaxed);
+            self.lock().mismatched_at = Some(Instant::now());
             return Err(self.log(IdentityError::Disk { node: self.node }, self.node));
         }
         let kept = self.lock();
@@ -173,7 +185,7 @@ impl PeerDisks {
         if !self.record_if_newest(at) {
             return Ok(());
         }
-        self.is_mismatched.store(false, Ordering::Relaxed);
+        self.lock().mismatched_at = None;
 
         let mut disks = told.disks.clone();
         // Ignore the leader's entry for this node, which knows its own disk better than the leader does.
@@ -212,12 +224,32 @@ impl PeerDisks {
         Ok(())
     }
 
+    pub(crate) fn acknowledged(&self, node: u64, leadership: Vote) -> Option<LogId> {
+        let (vote, entry) = *self.lock().acknowledged.get(&node)?;
+        (vote == leadership).then_some(entry)
+    }
+
+    pub(crate) fn note_acknowledged(&self, node: u64, leadership: Vote, entry: LogId) {
+        let mut kept = self.lock();
+        let known = kept.acknowledged.entry(node).or_insert((leadership, entry));
+        if known.0 != leadership || known.1 < entry {
+            *known = (leadership, entry);
+        }
+    }
+
+    /// Treats a node's disk as lost, so that the node is replaced.
+    pub(crate) async fn distrust(self: &Arc<Self>, node: u64) -> Result<(), IdentityError> {
+        self.replace(node, DISTRUSTED.to_owned()).await
+    }
+
     /// Records the disk of a node that this leader admits, in place of any earlier one.
     pub(crate) async fn replace(self: &Arc<Self>, node: u64, disk: String) -> Result<(), IdentityError> {
         self.change(move |known| {
             known.disks.insert(node, disk.clone());
         })
-        .await
+        .await?;
+        self.lock().acknowledged.remove(&node);
+        Ok(())
     }
 
     /// Records that a leader admits this disk.

@@ -15,12 +15,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
+use towpath_types::Chain;
 use towpath_wire::v1::raft_peers_client::RaftPeersClient;
 use towpath_wire::v1::{PeerAnswer, PeerRequest};
 
 use crate::election::{PreVote, PreVoteAnswer};
 use crate::handover::HandOver;
-use crate::peer_disks::{KnownDisks, PeerDisks};
+use crate::peer_disks::{IdentityError, KnownDisks, PeerDisks};
 use crate::types::{LogId, Member, TypeConfig, Vote};
 
 /// The version of the JSON format in peer messages.
@@ -70,9 +71,29 @@ impl Peer {
         rpc: &AppendEntriesRequest<TypeConfig>,
         timeout: Duration,
     ) -> AppendResult {
+        let acknowledged = self.peer_disks.acknowledged(self.target, rpc.vote);
         let request = self.leader_request(rpc, timeout);
         let answer = self.client()?.append_entries(request).await;
-        self.answer(answer).await
+        let response = self.answer(answer).await?;
+
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+        match (&response, last) {
+            (AppendEntriesResponse::Success, Some(last)) => {
+                self.peer_disks.note_acknowledged(self.target, rpc.vote, last);
+            }
+            // openraft assumes that a log never shrinks, and would not send the missing entries again.
+            (AppendEntriesResponse::Conflict, _) if rpc.prev_log_id <= acknowledged => {
+                let node = self.target;
+                tracing::warn!(
+                    node,
+                    "a node has lost entries that it had stored, as after a restore of its volume"
+                );
+                let error = self.peer_disks.distrust(node).await.err();
+                return Err(Unreachable::new(&error.unwrap_or(IdentityError::Disk { node })).into());
+            }
+            _ => {}
+        }
+        Ok(response)
     }
 
     pub(crate) async fn install_snapshot(
@@ -270,6 +291,12 @@ fn to_peer_error<E: std::error::Error>(status: &Status) -> PeerError<E> {
     } else {
         NetworkError::new(status).into()
     }
+}
+
+/// Returns the reason for a failed call. Prefers the error's causes, because a rejected certificate appears only there.
+pub fn failure_reason(status: &Status) -> String {
+    std::error::Error::source(status)
+        .map_or_else(|| status.message().to_owned(), |cause| Chain(cause).to_string())
 }
 
 fn is_unreachable(status: &Status) -> bool {

@@ -25,6 +25,20 @@ pub enum NotReplicating {
     Rejecting { reason: String },
     #[error("This node is not a member of a group yet: {reason}")]
     Joining { reason: String },
+    #[error(
+        "The leader of the control plane has no majority: check that a majority of the nodes runs, and that the leader \
+         can connect to them"
+    )]
+    NoMajority,
+    #[error(
+        "There is no leader, and node {node} is still a member although the member list lacks it: list and start the \
+         former nodes again, and shrink the group once they are ready"
+    )]
+    ShrankEarly { node: u64 },
+    #[error(
+        "Node {node} is a member at this node's address, and cannot answer: run `kcctl cluster remove {node}`"
+    )]
+    Predecessor { node: u64 },
 }
 
 #[derive(Debug)]
@@ -32,6 +46,8 @@ pub(crate) struct LogProgress {
     max_lag: Duration,
     /// When this node last had every entry that the leader had committed. A std mutex: held only briefly.
     caught_up_at: Mutex<Option<Instant>>,
+    /// When the leader last renewed its lease here. Unlike heartbeats, renewals end when it loses its majority.
+    renewed_at: Mutex<Option<Instant>>,
 }
 
 impl LogProgress {
@@ -39,18 +55,31 @@ impl LogProgress {
         Self {
             max_lag: LAG_TIMEOUTS * election_timeout,
             caught_up_at: Mutex::default(),
+            renewed_at: Mutex::default(),
         }
     }
 
     pub(crate) fn note_caught_up(&self) {
-        *self.lock() = Some(Instant::now());
+        *lock(&self.caught_up_at) = Some(Instant::now());
     }
 
-    pub(crate) fn keeps_up(&self) -> bool {
-        self.lock().is_some_and(|at| at.elapsed() < self.max_lag)
+    pub(crate) fn note_renewal(&self) {
+        *lock(&self.renewed_at) = Some(Instant::now());
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.caught_up_at.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Checks a voter that a leader reaches.
+    pub(crate) fn check(&self) -> Result<(), NotReplicating> {
+        let is_recent = |time| lock(time).is_some_and(|at: Instant| at.elapsed() < self.max_lag);
+        if !is_recent(&self.caught_up_at) {
+            return Err(NotReplicating::Behind);
+        }
+        if !is_recent(&self.renewed_at) {
+            return Err(NotReplicating::NoMajority);
+        }
+        Ok(())
     }
+}
+
+fn lock(time: &Mutex<Option<Instant>>) -> MutexGuard<'_, Option<Instant>> {
+    time.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -123,7 +123,7 @@ impl RaftPeers for PeerService {
         let reaches_commit = last.or(message.prev_log_id) >= message.leader_commit;
         let answer = self.raft.append_entries(message).await;
         if reaches_commit && matches!(answer, Ok(AppendEntriesResponse::Success)) {
-            self.standing.note_caught_up();
+            self.standing.progress.note_caught_up();
         }
         Ok(self.answered(&answer))
     }
@@ -183,6 +183,7 @@ impl RaftPeers for PeerService {
             && let Some(promised) = self.promise.renew(leader).await
         {
             self.election_timer.note_leader_message();
+            self.standing.progress.note_renewal();
             answer.promised_ms = u64::try_from(promised.as_millis()).ok();
         }
         Ok(self.answered(&Ok::<_, Infallible>(answer)))

@@ -57,7 +57,7 @@ pub(crate) struct Standing {
     metrics: watch::Receiver<StoreMetrics>,
     election_timer: Arc<ElectionTimer>,
     peer_disks: Arc<PeerDisks>,
-    progress: LogProgress,
+    pub(crate) progress: LogProgress,
     /// Whether there was a log at startup. openraft publishes its first metrics only later.
     had_log: bool,
     /// A std mutex: held only briefly.
@@ -99,10 +99,6 @@ impl Standing {
         !self.had_log && election::last_log_id(&self.raft).is_none()
     }
 
-    pub(crate) fn note_caught_up(&self) {
-        self.progress.note_caught_up();
-    }
-
     pub(crate) fn note_poll(&self, by: u64) {
         self.lock().polled_at.insert(by, Instant::now());
     }
@@ -134,50 +130,65 @@ impl Standing {
         std::mem::replace(&mut state.obstacle, obstacle) != state.obstacle
     }
 
+    /// Whether this node is the leader or hears one.
+    pub(crate) fn has_leader(&self) -> bool {
+        self.metrics.borrow().is_leader() || self.election_timer.is_reached_by_leader()
+    }
+
     pub(crate) fn check_replication(&self) -> Result<(), NotReplicating> {
         if self.metrics.borrow().is_leader() {
             return Ok(());
         }
-
-        let node = self.peer_disks.node();
-        if self.election_timer.is_reached_by_leader() {
-            let keeps_up = self.progress.keeps_up() && is_voter(&self.raft.metrics().borrow(), node);
-            return if keeps_up {
-                Ok(())
-            } else {
-                Err(NotReplicating::Behind)
-            };
+        let metrics = self.raft.metrics().borrow().clone();
+        if !self.election_timer.is_reached_by_leader() {
+            return Err(self.why_no_leader(&metrics));
+        }
+        if !is_voter(&metrics, metrics.id) {
+            return Err(NotReplicating::Behind);
         }
 
+        // That member counts against the majority, so a rollout must not stop another node.
+        let membership = metrics.membership_config.membership();
+        let own = membership.get_node(&metrics.id);
+        let mut others = membership.voter_ids().filter(|voter| *voter != metrics.id);
+        match others.find(|other| membership.get_node(other) == own) {
+            Some(node) => Err(NotReplicating::Predecessor { node }),
+            None => self.progress.check(),
+        }
+    }
+
+    fn why_no_leader(&self, metrics: &RaftMetrics<u64, Member>) -> NotReplicating {
+        let unlisted = self.unlisted(metrics).pop_first();
         let obstacle = self.lock().obstacle.clone();
-        Err(match obstacle {
-            Some(reason) => NotReplicating::Joining { reason },
-            None if self.peer_disks.is_mismatched() => NotReplicating::Rejecting {
-                reason: IdentityError::Disk { node }.to_string(),
+        match (unlisted, obstacle) {
+            (_, Some(reason)) => NotReplicating::Joining { reason },
+            (Some(node), None) => NotReplicating::ShrankEarly { node },
+            (None, None) if self.peer_disks.is_mismatched() => NotReplicating::Rejecting {
+                reason: IdentityError::Disk { node: metrics.id }.to_string(),
             },
-            None => NotReplicating::NoLeader,
-        })
+            (None, None) => NotReplicating::NoLeader,
+        }
+    }
+
+    fn unlisted(&self, metrics: &RaftMetrics<u64, Member>) -> BTreeSet<u64> {
+        let state = self.lock();
+        let Some(listed) = &state.listed else {
+            return BTreeSet::new();
+        };
+        let members = metrics.membership_config.nodes().map(|(node, _)| *node);
+        members
+            .filter(|node| !listed.contains_key(&NodeId(*node)))
+            .collect()
     }
 
     pub(crate) fn report_to(&self, asker: u64) -> Report {
-        let is_empty = self.is_empty();
-        let is_behind = self.check_replication().is_err();
         let leads = self.metrics.borrow().is_leader();
         let metrics = self.raft.metrics().borrow().clone();
-
-        let state = self.lock();
-        let is_unlisted = |node: &u64| {
-            state
-                .listed
-                .as_ref()
-                .is_some_and(|listed| !listed.contains_key(&NodeId(*node)))
-        };
-        let members = metrics.membership_config.nodes().map(|(node, _)| *node);
         Report {
-            is_empty,
-            is_behind,
-            presence: state.presence,
-            unlisted: members.filter(is_unlisted).collect(),
+            is_empty: self.is_empty(),
+            is_behind: self.check_replication().is_err(),
+            presence: self.presence(),
+            unlisted: self.unlisted(&metrics),
             has_removed_asker: leads && is_out_of_the_quorum(&metrics, asker),
         }
     }

@@ -86,7 +86,7 @@ struct Settings {
     #[arg(long, env = "TOWPATH_JOIN")]
     join: Option<String>,
     /// If this node forms a new group, start it from this `kcctl cluster backup` file. All data directories must be
-    /// empty. Pass it only to the node with the lowest ID; later starts ignore it. Workers of the old group are
+    /// empty. Pass it only to the node with the lowest ID; later starts ignore the same file. Workers of the old group are
     /// forgotten, and anything that they still run is stopped when they register
     #[arg(long, env = "TOWPATH_RESTORE", conflicts_with = "join")]
     restore: Option<PathBuf>,
@@ -206,6 +206,8 @@ pub enum SettingsError {
     LoadInterval(u64),
     #[error("`initial_members` cannot be used")]
     Members(#[from] MemberError),
+    #[error("`restore` forms a new group, so it cannot be combined with `join`: remove one of them")]
+    JoinAndRestore,
     #[error("the members file `{}` cannot be used", .path.display())]
     MembersFile { path: PathBuf, source: MembersFileError },
     #[error(transparent)]
@@ -343,6 +345,7 @@ impl Settings {
 
         Ok(match (&self.initial_members, &self.join) {
             (Some(members), _) => Group::Members(parse_members(members)?),
+            (None, Some(_)) if self.restore.is_some() => return Err(SettingsError::JoinAndRestore),
             (None, Some(via)) => Group::Join(via.clone()),
             (None, None) => Group::Alone,
         })

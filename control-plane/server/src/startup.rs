@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use tokio::net::TcpListener;
 use towpath_raft::OpenError;
 use towpath_state::BackupError;
+use towpath_types::NodeId;
 
 use crate::config::ConfigError;
 
@@ -36,6 +37,19 @@ pub enum RestoreError {
     Read { backup: PathBuf, source: std::io::Error },
     #[error("the backup `{}` cannot be restored", .backup.display())]
     Backup { backup: PathBuf, source: BackupError },
+    #[error(
+        "node {node} cannot restore the backup, because node {first} is the first initial member and forms the group: \
+         start only node {first} with `--restore`, and the others with empty data directories"
+    )]
+    NotFirst { node: NodeId, first: NodeId },
+    #[error(
+        "the data directory {} is in use already: it holds the state of a node. Restore into an empty one, or start the \
+         node without `--restore` and `TOWPATH_RESTORE`",
+        .data_dir.display()
+    )]
+    NotEmpty { data_dir: PathBuf },
+    #[error("`{}` cannot be written", .file.display())]
+    Record { file: PathBuf, source: std::io::Error },
 }
 
 pub(crate) async fn listen(api: &'static str, address: &str) -> Result<TcpListener, StartError> {

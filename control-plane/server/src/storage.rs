@@ -17,8 +17,9 @@ use towpath_raft::{
 use towpath_transport::Dialer;
 use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
+use self::restoring::Restore;
 use crate::config::{Group, Storage};
-use crate::startup::{StartError, address_of, listen};
+use crate::startup::{RestoreError, StartError, address_of, listen};
 
 pub(crate) use exporting::export_backup;
 pub(crate) use joining::Joining;
@@ -66,13 +67,12 @@ pub(crate) async fn open(
     let listener = listen("peer", peer_address).await?;
     let member = member(advertised_host.as_deref(), address_of(&listener)?, grpc_address);
     let config = RaftConfig {
-        backup: restore.clone(),
         dialer,
         timing,
         logins,
         ..RaftConfig::new(node, member, data_dir)
     };
-    let (store, joining) = open_disk(config, group).await?;
+    let (store, joining) = open_disk(config, group, restore.as_deref()).await?;
 
     let peers = Peers {
         listener,
@@ -102,54 +102,62 @@ fn member(advertised_host: Option<&str>, peer: SocketAddr, grpc: SocketAddr) -> 
 async fn open_disk(
     mut config: RaftConfig,
     group: &Group,
+    backup: Option<&Path>,
 ) -> Result<(Arc<RaftStore>, Option<Joining>), StartError> {
     let node = config.node;
-    let contacts = match group {
-        Group::Alone => return Ok((Arc::new(open_alone(config).await?), None)),
-        Group::Join(via) => Contacts::Node(via.clone()),
-        Group::Members(members) | Group::Managed { members, .. } => {
-            let own = members.get(&node).ok_or(OpenError::NotAMember { node });
-            config.member = own.map_err(unusable(&config.dir))?.clone();
+    if let Group::Members(members) | Group::Managed { members, .. } = group {
+        let own = members.get(&node).ok_or(OpenError::NotAMember { node });
+        config.member = own.map_err(unusable(&config.dir))?.clone();
 
-            let first = *members.keys().next().unwrap_or(&node);
-            if config.backup.is_some() && first != node {
-                return Err(unusable(&config.dir)(OpenError::NotFirst { node, first }));
-            }
-            Contacts::Members(members.clone())
+        let first = *members.keys().next().unwrap_or(&node);
+        if backup.is_some() && first != node {
+            return Err(RestoreError::NotFirst { node, first }.into());
         }
-    };
+    }
 
     let store = RaftStore::open(config.clone()).await;
     let store = Arc::new(store.map_err(unusable(&config.dir))?);
-    restoring::log_if_ignored(&store, &config);
+    let restore = match backup {
+        Some(backup) => Restore::check(backup, &config.dir, store.is_empty()).await?,
+        None => None,
+    };
 
     let mut members_file = None;
-    if let Group::Managed { file, members } = group {
-        store.set_member_list(members.clone());
-        members_file = Some(file.clone());
-    }
+    let contacts = match group {
+        Group::Alone => {
+            start_alone(&store, config, restore).await?;
+            return Ok((store, None));
+        }
+        Group::Join(via) => Contacts::Node(via.clone()),
+        Group::Members(members) => Contacts::Members(members.clone()),
+        Group::Managed { file, members } => {
+            store.set_member_list(members.clone());
+            members_file = Some(file.clone());
+            Contacts::Members(members.clone())
+        }
+    };
 
     let joining = Joining {
         store: Arc::clone(&store),
         config,
         contacts,
         members_file,
+        restore,
     };
     Ok((store, Some(joining)))
 }
 
-async fn open_alone(config: RaftConfig) -> Result<RaftStore, StartError> {
-    let store = RaftStore::open(config.clone()).await;
-    let store = store.map_err(unusable(&config.dir))?;
-    restoring::log_if_ignored(&store, &config);
-
-    let state = match &config.backup {
-        Some(backup) if store.is_empty() => Some(restoring::read(backup).await?),
-        _ => None,
+async fn start_alone(
+    store: &RaftStore,
+    config: RaftConfig,
+    restore: Option<Restore>,
+) -> Result<(), StartError> {
+    let state = match restore {
+        Some(restore) => Some(restore.read().await?),
+        None => None,
     };
     let started = store.start_alone(config.member, state).await;
-    started.map_err(unusable(&config.dir))?;
-    Ok(store)
+    started.map_err(unusable(&config.dir))
 }
 
 fn unusable(data_dir: &Path) -> impl FnOnce(OpenError) -> StartError {

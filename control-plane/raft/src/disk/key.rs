@@ -16,8 +16,8 @@ pub(crate) enum Head {
     Identity,
     /// The known disk IDs of the other nodes.
     Known,
-    /// The backup that the node was told to restore while it was empty.
-    Backup,
+    /// The ID of the node to which the log belongs.
+    Node,
 }
 
 impl Head {
@@ -31,7 +31,7 @@ impl Head {
                 Self::Snapshot => b's',
                 Self::Identity => b'i',
                 Self::Known => b'k',
-                Self::Backup => b'b',
+                Self::Node => b'n',
             },
         ]
     }
@@ -44,7 +44,7 @@ impl Head {
             Self::Snapshot => "the snapshot metadata",
             Self::Identity => "the id of the data directory",
             Self::Known => "the disk ids of the other nodes",
-            Self::Backup => "the name of the backup",
+            Self::Node => "the ID of the node",
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use towpath_raft::ClusterStore as _;
+use towpath_raft::{ClusterStore as _, NotReplicating};
 
 use crate::group::Group;
 use crate::support::{must_put, wait_until};
@@ -48,5 +48,23 @@ async fn node_with_the_longer_log_wins_the_election() {
     .await;
     must_put(group.store(ahead), "orders", "last").await;
     group.everywhere("orders", "last").await;
+    group.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_of_a_leader_without_a_majority_is_not_ready() {
+    let mut group = Group::with_size(5, |_| {}).await;
+    let leader = group.leader().await;
+    let others = group.others(leader);
+    let check = |group: &Group| group.store(others[0]).check_replication();
+    wait_until("a ready follower", async || check(&group).is_ok()).await;
+
+    for id in &others[1..] {
+        group.kill(*id).await;
+    }
+    wait_until("the reason", async || {
+        check(&group) == Err(NotReplicating::NoMajority)
+    })
+    .await;
     group.stop().await;
 }

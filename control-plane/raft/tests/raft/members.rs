@@ -1,7 +1,7 @@
 //! Tests of adding and removing nodes.
 
 use tempfile::TempDir;
-use towpath_raft::{ClusterStore as _, Member, RaftStore, StoreError};
+use towpath_raft::{ClusterStore as _, Member, NotReplicating, RaftStore, StoreError};
 use towpath_types::NodeId;
 
 use crate::group::Group;
@@ -230,5 +230,28 @@ async fn new_leader_is_elected_after_the_leader_removes_itself() {
     group.everywhere("orders", "2").await;
     let second = group.leader().await;
     assert_eq!(voters(group.store(second)), group.others(leader));
+    group.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_is_not_ready_while_a_former_member_has_its_address() {
+    let mut group = Group::of_three(|_| {}).await;
+    assert_eq!(group.leader().await, 1);
+    let mut config = group.take(3).await;
+    let dir = TempDir::new().unwrap();
+    config.dir = dir.path().to_owned();
+    config.node = NodeId(4);
+    let member = config.member.clone();
+    group.restart(config).await;
+
+    group.store(1).add_member(NodeId(4), member).await.unwrap();
+    let check = || group.store(4).check_replication();
+    wait_until("the reason", async || {
+        check() == Err(NotReplicating::Predecessor { node: 3 })
+    })
+    .await;
+
+    group.store(1).remove_member(NodeId(3)).await.unwrap();
+    wait_until("a ready node", async || check().is_ok()).await;
     group.stop().await;
 }

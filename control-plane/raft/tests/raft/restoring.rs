@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use tempfile::TempDir;
-use towpath_raft::{ClusterStore as _, OpenError, RaftConfig, RaftStore, Reads as _, recover_state};
+use towpath_raft::{ClusterStore as _, OpenError, RaftStore, Reads as _, recover_state};
 use towpath_state::ClusterState;
 use towpath_types::NodeId;
 
@@ -18,18 +18,9 @@ fn saved() -> ClusterState {
     state
 }
 
-async fn open_for_restore(dir: &Path, backup: &str) -> Result<RaftStore, OpenError> {
-    wait_for_unlock(dir);
-    let config = RaftConfig {
-        backup: Some(backup.into()),
-        ..config(dir)
-    };
-    RaftStore::open(config).await
-}
-
 /// Restores the saved state into a single-node group, and stops the node.
 async fn restore(dir: &Path) {
-    let store = open_for_restore(dir, "first.backup").await.unwrap();
+    let store = RaftStore::open(config(dir)).await.unwrap();
     store
         .start_alone(config(dir).member, Some(saved()))
         .await
@@ -49,44 +40,6 @@ async fn restored_node_keeps_the_state_and_accepts_writes_across_restarts() {
         must_put(&store, &format!("new-{restart}"), "1").await;
         store.shutdown().await;
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn restore_requires_an_empty_data_directory() {
-    let dir = TempDir::new().unwrap();
-    let store = open(dir.path()).await;
-    must_put(&store, "orders", "1").await;
-    store.shutdown().await;
-    drop(store);
-    let refused = open_for_restore(dir.path(), "first.backup").await.unwrap_err();
-    assert!(matches!(refused, OpenError::NotEmpty { .. }), "{refused}");
-    let text = refused.to_string();
-    assert!(
-        text.contains(&*dir.path().to_string_lossy()) && text.contains("empty one"),
-        "{text}"
-    );
-    let store = open(dir.path()).await;
-    let names = store.read(|state| state.list().map(ToString::to_string).collect::<Vec<_>>());
-    assert_eq!(names.await.unwrap(), ["orders"], "nothing was touched");
-    store.shutdown().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn later_start_ignores_the_restored_backup_but_refuses_another() {
-    let dir = TempDir::new().unwrap();
-    restore(dir.path()).await;
-    let store = open(dir.path()).await;
-    must_put(&store, "newer", "1").await;
-    store.shutdown().await;
-    drop(store);
-
-    restore(dir.path()).await;
-    let refused = open_for_restore(dir.path(), "second.backup").await.unwrap_err();
-    assert!(matches!(refused, OpenError::NotEmpty { .. }), "{refused}");
-
-    let store = open(dir.path()).await;
-    assert_eq!(store.read(|state| state.list().len()).await, Ok(4));
-    store.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,11 +5,11 @@ mod supervisor;
 
 use std::time::Duration;
 
-use towpath_raft::ClusterStore as _;
+use towpath_raft::{ClusterStore as _, NotReplicating};
 use towpath_types::NodeId;
 
 use self::supervisor::Supervisor;
-use crate::support::{put, value};
+use crate::support::{copy_of, put, value};
 
 /// Longer than any node waits for the others to return.
 const LONG: Duration = Duration::from_secs(45);
@@ -168,5 +168,57 @@ async fn stopping_nodes_wait_for_a_restarted_node_whose_address_they_lack() {
     group.hide(3);
     group.wait(LONG).await;
     assert_eq!(group.running(), [1, 2, 3]);
+    group.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn volume_that_is_restored_from_a_snapshot_is_replaced() {
+    let mut group = Supervisor::of(3, false).await;
+    let current = group.detach_volume(3).await.unwrap();
+    let snapshot = copy_of(current.path());
+    group.attach_volume(3, current).await;
+    group.put("orders", "1").await;
+    group.settle().await;
+
+    group.attach_volume(3, snapshot).await;
+    group.settle().await;
+    assert_everywhere(&group, "orders", "1");
+    group.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn empty_node_that_is_listed_alone_forms_no_second_group() {
+    let mut group = Supervisor::of(3, true).await;
+    group.put("orders", "1").await;
+
+    group.detach_volume(1).await;
+    group.scale(1).await;
+    group.wait(Duration::from_secs(10)).await;
+    assert!(group.stores.get(1).unwrap().is_empty());
+
+    group.scale(3).await;
+    group.refresh_list(1);
+    group.settle().await;
+    assert_everywhere(&group, "orders", "1");
+    group.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn group_that_shrank_without_its_majority_says_so_and_recovers() {
+    let mut group = Supervisor::of(3, true).await;
+    group.put("orders", "1").await;
+
+    group.scale(1).await;
+    group.kill(2).await;
+    group.kill(3).await;
+    group.refresh_list(1);
+    group.wait(Duration::from_secs(5)).await;
+    let reason = group.stores.get(1).unwrap().check_replication();
+    assert_eq!(reason, Err(NotReplicating::ShrankEarly { node: 2 }));
+
+    group.scale(3).await;
+    group.refresh_list(1);
+    group.settle().await;
+    assert_everywhere(&group, "orders", "1");
     group.stop().await;
 }

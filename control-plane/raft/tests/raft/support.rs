@@ -1,8 +1,10 @@
 //! Test helpers for building changes and waiting for a condition.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
+use tempfile::TempDir;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Member, RaftConfig, RaftStore, Reads as _};
 use towpath_state::{Change, Expect};
@@ -82,4 +84,14 @@ pub(crate) async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> bool)
 /// Reads a number from the environment.
 pub(crate) fn setting(name: &str, default: u64) -> u64 {
     std::env::var_os(name).map_or(default, |text| text.to_str().unwrap().parse().expect(name))
+}
+
+/// Copies the data directory of a stopped node.
+pub(crate) fn copy_of(dir: &Path) -> TempDir {
+    wait_for_unlock(dir);
+    let copy = TempDir::new().unwrap();
+    let mut command = Command::new("cp");
+    command.arg("-R").arg(dir.join(".")).arg(copy.path());
+    assert!(command.status().unwrap().success());
+    copy
 }

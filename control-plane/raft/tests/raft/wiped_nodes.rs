@@ -9,7 +9,7 @@ use towpath_types::NodeId;
 
 use crate::group::Group;
 use crate::network::Network;
-use crate::support::{must_put, value, wait_until};
+use crate::support::{must_put, value, wait_for_unlock, wait_until};
 
 /// A wait several times as long as an election or a catch-up takes.
 const LONG: Duration = Duration::from_secs(6);
@@ -207,5 +207,22 @@ async fn node_that_missed_a_replacement_follows_the_replaced_node() {
 
     group.restart(lagging).await;
     group.everywhere("orders", "2").await;
+    group.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn data_directory_of_another_node_is_refused() {
+    let mut group = Group::of_three(|_| {}).await;
+    group.put("orders", "1").await;
+    group.everywhere("orders", "1").await;
+    let mut config = group.take(3).await;
+    wait_for_unlock(&config.dir);
+
+    config.node = NodeId(4);
+    let refused = RaftStore::open(config).await.unwrap_err().to_string();
+    assert!(
+        refused.starts_with("the data directory belongs to node 3, but `--node-id` is 4"),
+        "{refused}"
+    );
     group.stop().await;
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
-use towpath_raft::{Contacts, JoinSupport, RaftConfig, RaftStore};
+use towpath_raft::{Contacts, JoinSupport, RaftConfig, RaftStore, failure_reason};
 use towpath_state::ClusterState;
 use towpath_types::Chain;
 use towpath_wire::v1;
 use towpath_wire::v1::members_client::MembersClient;
 
-use super::restoring;
+use super::restoring::Restore;
 use crate::config::read_members;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,6 +27,7 @@ pub(crate) struct Joining {
     pub(super) config: RaftConfig,
     pub(super) contacts: Contacts,
     pub(super) members_file: Option<PathBuf>,
+    pub(super) restore: Option<Restore>,
 }
 
 impl Joining {
@@ -83,11 +84,11 @@ impl JoinSupport for Joining {
             api_address: member.api_address.clone(),
         };
         let added = MembersClient::new(channel).add(request).await;
-        added.map_err(|status| format!("the node at {via} refused: {}", reason(&status)))?;
+        added.map_err(|status| format!("the node at {via} refused: {}", failure_reason(&status)))?;
 
-        if let Some(backup) = &self.config.backup {
+        if let Some(restore) = &self.restore {
             tracing::warn!(
-                backup = %backup.display(),
+                backup = %restore.backup.display(),
                 "the backup is not restored, because other nodes have state; to restore it, empty every node's data \
                  directory"
             );
@@ -96,16 +97,10 @@ impl JoinSupport for Joining {
     }
 
     async fn initial_state(&self) -> Result<Option<ClusterState>, String> {
-        let Some(backup) = &self.config.backup else {
+        let Some(restore) = &self.restore else {
             return Ok(None);
         };
-        let state = restoring::read(backup).await;
+        let state = restore.read().await;
         state.map(Some).map_err(|error| Chain(&error).to_string())
     }
-}
-
-/// Returns the reason for a failed call. Prefers the error's causes, because a rejected certificate appears only there.
-fn reason(status: &tonic::Status) -> String {
-    std::error::Error::source(status)
-        .map_or_else(|| status.message().to_owned(), |cause| Chain(cause).to_string())
 }

@@ -23,6 +23,7 @@ type Addresses = io::Result<Vec<SocketAddr>>;
 /// The names that this process has connected to, which are those of control plane nodes.
 static HOSTS: LazyLock<Hosts> = LazyLock::new(|| {
     let refresh = || loop {
+        #[expect(clippy::disallowed_methods, reason = "this thread belongs to no runtime")]
         std::thread::sleep(REFRESH_INTERVAL);
         HOSTS.refresh(look_up);
     };

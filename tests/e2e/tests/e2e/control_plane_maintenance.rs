@@ -324,7 +324,12 @@ async fn backup_restores_a_cluster_that_lost_every_data_directory() {
 
     // Another backup is refused, because the data directory is in use.
     group.nodes[0].process.terminate(READY).await.unwrap();
-    group.restart_with(0, &[format!("--restore={backup}.newer")]);
+    assert!(
+        kcctl(&group.nodes[2], &["cluster", "backup", &backup])
+            .status
+            .success()
+    );
+    group.restart_with(0, &[format!("--restore={backup}")]);
     let ended = group.nodes[0].process.wait(READY).await.unwrap();
     assert_eq!(ended.code(), Some(1), "{ended}");
     let log = group.nodes[0].log();

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use towpath_raft::{OpenError, recover_state};
 
 use super::{check, lost, run, writer};
-use crate::support::setting;
+use crate::support::{copy_of, setting};
 
 const FAULTS_PER_SEED: u64 = 10;
 const SIGKILL: i32 = 9;
@@ -88,15 +88,6 @@ fn build_library(dir: &Path) -> PathBuf {
     library
 }
 
-/// Opening a directory repairs it, so the checks use a copy, and the next fault meets what the last one left.
-fn copy(dir: &Path) -> TempDir {
-    let copy = TempDir::new().unwrap();
-    let mut command = Command::new("cp");
-    command.arg("-R").arg(dir.join(".")).arg(copy.path());
-    assert!(command.status().unwrap().success());
-    copy
-}
-
 async fn check_export(dir: &Path, acknowledged: &[u64]) {
     match recover_state(dir).await {
         Err(OpenError::NoState { .. }) if acknowledged.is_empty() => {}
@@ -116,7 +107,8 @@ async fn node_keeps_acknowledged_changes_through_seeded_kills_and_full_disks() {
             let fault = Fault::draw(&mut random);
             println!("TOWPATH_CRASH_SEED={seed}, round {round}: {fault:?}");
             acknowledged.extend(fault.inflict(&library, dir.path(), round * 1_000_000));
-            let copy = copy(dir.path());
+            // Opening a directory repairs it, so check a copy, and let the next fault meet what this one left.
+            let copy = copy_of(dir.path());
             if random.random() {
                 check(copy.path(), &acknowledged).await;
             } else {
