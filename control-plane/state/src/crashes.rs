@@ -152,7 +152,7 @@ impl Connector {
     }
 
     /// Returns the address of a worker that gets the connector's units only if no other can run them.
-    pub(crate) fn avoided_worker(&self) -> Option<&str> {
+    pub fn avoided_worker(&self) -> Option<&str> {
         self.crashes.as_ref()?.avoided.as_deref()
     }
 }

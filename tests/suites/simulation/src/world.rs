@@ -12,7 +12,7 @@ use std::sync::Arc;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
-use towpath_state::{ApplyError, ClusterState};
+use towpath_state::{ApplyError, CRASH_WINDOW, ClusterState};
 use towpath_testkit::linearizable;
 
 use self::brief::brief;
@@ -209,6 +209,7 @@ impl World {
 
     async fn converge(&mut self, begin: Millis) -> Result<Millis, Violation> {
         let mut most_to_drain = 0;
+        let mut avoidance_ms = 0;
         loop {
             let next = self.now() + LOOK_MS;
             self.until(next).await?;
@@ -220,6 +221,7 @@ impl World {
             let seen = match &state {
                 Some(state) => {
                     most_to_drain = most_to_drain.max(to_drain(state));
+                    avoidance_ms = avoidance_ms.max(avoidance_time(state));
                     converged(state, &self.workers, &placement::settings(self.seed))
                 }
                 None => Err("there is no leader".to_owned()),
@@ -229,7 +231,7 @@ impl World {
                 None => Ok(()),
             });
 
-            let time_limit = CONVERGENCE_MS + most_to_drain * DRAINED_UNIT_MS;
+            let time_limit = CONVERGENCE_MS + most_to_drain * DRAINED_UNIT_MS + avoidance_ms;
             match seen {
                 Ok(()) => return Ok(self.now() - begin),
                 Err(what) if self.now() > begin + time_limit => {
@@ -362,4 +364,14 @@ fn to_drain(state: &ClusterState) -> Millis {
     let draining = state.workers().iter().filter(|(_, worker)| worker.draining);
     let units: usize = draining.map(|(id, _)| state.units_of(id).len()).sum();
     Millis::try_from(units).unwrap_or(Millis::MAX)
+}
+
+/// Returns the extra time to converge if a connector avoids a crashed worker, which overrides pins and balance.
+fn avoidance_time(state: &ClusterState) -> Millis {
+    let mut connectors = state.list().filter_map(|name| state.connector(name.as_str()));
+    if connectors.any(|connector| connector.avoided_worker().is_some()) {
+        CRASH_WINDOW.as_secs() * 1_000
+    } else {
+        0
+    }
 }
