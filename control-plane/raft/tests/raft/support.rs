@@ -9,15 +9,18 @@ use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Member, RaftConfig, RaftStore, Reads as _};
 use towpath_state::{Change, Expect};
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, NodeId, TargetState};
+use tracing_subscriber::EnvFilter;
 
 /// How long to wait for a condition.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 const POLL: Duration = Duration::from_millis(10);
 
-/// Captures the nodes' logs, so that a failing test shows them. Call it before starting the first node.
+/// Captures the nodes' logs, so that a failing test shows them. Call it before starting the first node. `RUST_LOG`
+/// overrides the levels.
 pub(crate) fn show_logs() {
-    let filter = tracing_subscriber::EnvFilter::new("info,towpath_raft=debug");
+    let filter =
+        EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info,towpath_raft=debug"));
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(false)
