@@ -29,12 +29,12 @@ fn no_seed_breaks_an_invariant() {
 const LATE_REBALANCE: [u64; 3] = [7216, 8608, 9304];
 /// Seeds whose histories have too many orders for a search without pruning.
 const LARGE_HISTORY: [u64; 4] = [67, 693, 887, 7658];
-/// A seed in which a task is pinned to a worker that its connector avoids after crashes.
-const AVOIDED_PIN: [u64; 1] = [786];
+/// Seeds in which worker crashes make a connector a suspect, which delays a pin, the balance, or its start.
+const SUSPECT: [u64; 7] = [786, 2777, 3245, 5928, 6565, 8279, 8469];
 
 #[test]
 fn seeds_that_once_failed_pass() {
-    for seed in LATE_REBALANCE.into_iter().chain(LARGE_HISTORY).chain(AVOIDED_PIN) {
+    for seed in LATE_REBALANCE.into_iter().chain(LARGE_HISTORY).chain(SUSPECT) {
         if let Err(violation) = run(seed) {
             panic!("\n{violation}\n");
         }
