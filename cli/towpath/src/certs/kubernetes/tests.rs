@@ -1,3 +1,5 @@
+//! Tests of which Secrets are filled, renewed and replaced, and when.
+
 use std::path::Path;
 use std::time::Instant;
 
