@@ -1,6 +1,6 @@
 {{/*
-Refuses an upgrade whose new pods could not talk to the old ones, because its rollout would halt. `lookup` finds nothing
-under `helm template`, so that only `helm upgrade` is checked.
+Refuses an upgrade that cannot be rolled out, such as one whose new pods could not talk to the old ones. `lookup` finds
+nothing under `helm template`, so that only `helm upgrade` is checked.
 */}}
 
 {{/* Takes a pod's spec, and returns what it speaks, in the terms of `towpath.security`. */}}
@@ -37,8 +37,13 @@ under `helm template`, so that only `helm upgrade` is checked.
 
 {{/* Takes $. */}}
 {{- define "towpath.checkUpgrade" -}}
-{{- $nodes := lookup "apps/v1" "StatefulSet" .Release.Namespace (print .Release.Name "-node") | dig "spec" "template" "spec" dict }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (print .Release.Name "-node") }}
+{{- $nodes := $installed | dig "spec" "template" "spec" dict }}
 {{- if $nodes }}
+{{- if lt (int .Values.nodes.replicas) (int $installed.spec.replicas) }}
+{{- include "towpath.checkShrinking" (list . $nodes) }}
+{{- end }}
+
 {{- $workers := lookup "apps/v1" "Deployment" .Release.Namespace (print .Release.Name "-worker") | dig "spec" "template" "spec" dict }}
 {{- $new := include "towpath.security" . | fromYaml }}
 
@@ -54,6 +59,29 @@ under `helm template`, so that only `helm upgrade` is checked.
 
 {{- if ne $new.nodes "plain" }}
 {{- include "towpath.checkAuthority" (list . (include "towpath.mountedTlsSecret" $nodes)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Takes (list $ NODE_SPEC). The nodes that leave wait only briefly for one that stays and is down. If that one is empty and
+listed alone, it could also form a second cluster.
+*/}}
+{{- define "towpath.checkShrinking" -}}
+{{- $root := first . }}
+{{- range (last .).containers }}
+{{- if and (eq .name "node") (ne .image $root.Values.image) }}
+{{- fail "lower `nodes.replicas` and change `image` in separate upgrades, because the nodes that stay must run until the others have left" }}
+{{- end }}
+{{- end }}
+{{- range until (int $root.Values.nodes.replicas) }}
+{{- $name := printf "%s-node-%d" $root.Release.Name . }}
+{{- $isReady := false }}
+{{- range lookup "v1" "Pod" $root.Release.Namespace $name | dig "status" "conditions" list }}
+{{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- if not $isReady }}
+{{- fail (printf "pod %s is not ready, so the cluster could lose its majority: lower `nodes.replicas` once it is ready" $name) }}
 {{- end }}
 {{- end }}
 {{- end }}
