@@ -143,7 +143,13 @@ impl Waiting {
             return true;
         }
 
-        match raft.client_write(Batch(items)).await {
+        // openraft never answers if this node is deposed and then receives a snapshot in place of the entry.
+        let written = match tokio::time::timeout(errors.timeout, raft.client_write(Batch(items))).await {
+            Ok(written) => written.map_err(|error| errors.write_error(error)),
+            Err(_) => Err(errors.no_quorum()),
+        };
+
+        match written {
             Ok(mut response) => {
                 if has_part && let Some(outcome) = response.data.pop() {
                     self.note_part(outcome);
@@ -155,7 +161,6 @@ impl Waiting {
             }
             Err(error) => {
                 // The queued multi-part changes would hit the same error, so fail them too.
-                let error = errors.write_error(error);
                 let long = self.long.drain(..).map(|long| long.reply);
                 for reply in replies.into_iter().chain(long) {
                     reply.send(Err(error.clone()));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use towpath_raft::{ClusterStore as _, NotReplicating};
 
 use crate::group::Group;
-use crate::support::{must_put, wait_until};
+use crate::support::{must_put, put, wait_until};
 
 /// A wait of several election timeouts.
 const LONG: Duration = Duration::from_secs(6);
@@ -66,5 +66,37 @@ async fn follower_of_a_leader_without_a_majority_is_not_ready() {
         check(&group) == Err(NotReplicating::NoMajority)
     })
     .await;
+    group.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn former_leader_writes_again_after_a_snapshot_replaced_its_pending_entry() {
+    let mut group = Group::of_three(|config| {
+        config.log.snapshot_every = 5;
+        config.log.keep = 0;
+    })
+    .await;
+    assert_eq!(group.leader().await, 1);
+    group.put("orders", "0").await;
+
+    group.cut_off(1);
+    group.store(1).propose(put("orders", "lost")).await.unwrap_err();
+    let second = *[2, 3]
+        .iter()
+        .find(|id| group.store(**id).metrics().borrow().is_leader())
+        .unwrap();
+    for number in 1..=20 {
+        must_put(group.store(second), "orders", &number.to_string()).await;
+    }
+    group.network.move_away("node-1:7084");
+    group.everywhere("orders", "20").await;
+
+    // Only node 1 has the last entry, so it wins the next election.
+    let lagging = group.take(5 - second).await;
+    must_put(group.store(second), "orders", "21").await;
+    group.kill(second).await;
+    group.restart(lagging).await;
+    assert_eq!(group.leader().await, 1);
+    must_put(group.store(1), "orders", "22").await;
     group.stop().await;
 }
