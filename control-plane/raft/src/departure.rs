@@ -20,9 +20,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// How many election timeouts the first voter waits while no other node stays, as when all nodes are stopped. A node
 /// that has left must have time to restart.
-const FIRST_PATIENCE: u32 = 18;
+const FIRST_WAIT_TIMEOUTS: u32 = 18;
 /// The other voters wait longer. If the group shrinks during a rollout, the first voter needs them after its restart.
-const PATIENCE: u32 = 48;
+const WAIT_TIMEOUTS: u32 = 48;
 
 /// Returns when this node may stop.
 pub(crate) async fn wait_until_spare(
@@ -63,10 +63,14 @@ pub(crate) async fn wait_until_spare(
             None => standing.has_polled_since(voter, paused_at),
         };
         let membership = raft.metrics().borrow().membership_config.clone();
-        let patience = if rank <= 1 { FIRST_PATIENCE } else { PATIENCE };
+        let timeouts = if rank <= 1 {
+            FIRST_WAIT_TIMEOUTS
+        } else {
+            WAIT_TIMEOUTS
+        };
         if membership.voter_ids().any(is_worth_waiting_for) {
             needed_at = Instant::now();
-        } else if needed_at.elapsed() > patience * election_timeout {
+        } else if needed_at.elapsed() > timeouts * election_timeout {
             standing.set_presence(Presence::Leaving);
             return;
         }
