@@ -5,7 +5,7 @@ mod index;
 use towpath_connector_kit::{SettingError, Values};
 
 use self::index::Index;
-use crate::hidden::{ALLOW_KEY, HiddenColumns};
+use crate::hidden::{ALLOW_KEY, HiddenColumns, NamedColumns};
 use crate::{Table, TableId};
 
 /// A list of regular expressions. As in Debezium, they match whole names and ignore case.
@@ -72,7 +72,7 @@ impl Patterns {
     }
 }
 
-fn split(list: &str) -> Vec<String> {
+pub(crate) fn split(list: &str) -> Vec<String> {
     let mut expressions = vec![String::new()];
     let mut characters = list.chars().peekable();
     while let Some(character) = characters.next() {
@@ -136,6 +136,7 @@ pub struct Filters {
     columns: Selection,
     allowed_columns: Patterns,
     pub hidden: HiddenColumns,
+    pub named_columns: NamedColumns,
     /// The expressions of `message.key.columns`, one for each column, in key order.
     key_columns: Vec<Patterns>,
 }
@@ -162,6 +163,7 @@ impl Filters {
             named_tables: Patterns::parse_selected(TABLE_LIST, included, is_name)?,
             columns: Selection::read(values, "column")?,
             hidden: HiddenColumns::read(values.given)?,
+            named_columns: NamedColumns::read(values.given)?,
             key_columns: key_columns(values.text(KEY_COLUMNS))?,
         })
     }

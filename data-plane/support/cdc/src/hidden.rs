@@ -3,6 +3,7 @@
 //! An ordered copy stores a [`Mark`] with each column instead.
 
 mod marks;
+mod named;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -12,6 +13,7 @@ use towpath_connect::{ConfigMap, Finding, FindingKind, OffsetMap, OffsetValue, S
 use towpath_connector_kit::SettingError;
 
 pub use self::marks::{ALLOW_KEY, Hiding, Mark, Ruling, update_marks};
+pub use self::named::NamedColumns;
 use crate::TableId;
 use crate::filter::Patterns;
 use crate::validation::listed;
@@ -53,14 +55,15 @@ pub struct Names<'a> {
     pub columns: &'a [&'a str],
 }
 
+fn hides_columns(key: &str) -> bool {
+    key == "column.exclude.list"
+        || (key.starts_with("column.mask.") && key != ALLOW_KEY)
+        || key.starts_with("column.truncate.")
+}
+
 impl HiddenColumns {
     pub(crate) fn read(config: &ConfigMap) -> Result<Self, SettingError> {
-        let hides = |key: &str| {
-            key == "column.exclude.list"
-                || (key.starts_with("column.mask.") && key != ALLOW_KEY)
-                || key.starts_with("column.truncate.")
-        };
-        let rules = config.iter().filter(|(key, _)| hides(key));
+        let rules = config.iter().filter(|(key, _)| hides_columns(key));
         let rules = rules.map(|(key, list)| Patterns::parse(key, list.unwrap_or_default()));
         let rules: Vec<Patterns> = rules.collect::<Result<_, _>>()?;
 

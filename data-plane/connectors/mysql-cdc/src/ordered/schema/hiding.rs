@@ -1,6 +1,7 @@
 //! Keeps hidden columns, rows and tables hidden when their values get other names.
 
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 
 use towpath_cdc::hidden::{Hiding, Mark, Ruling, update_marks};
 use towpath_cdc::{CommonSettings, TableId};
@@ -11,7 +12,7 @@ use towpath_mysql_ddl::shape::Column;
 
 use super::Reload;
 use super::definition::{EXCLUDED, Treated, Treatment};
-use super::server::{Scope, Shown};
+use super::server::{CatalogSnapshot, Scope, Shown};
 use super::state::{Entry, inherit, is_hidden};
 use super::tables::Tables;
 
@@ -132,7 +133,32 @@ impl Originals {
     }
 }
 
+/// Returns the copied tables that lack a column which a rule hides.
+pub(super) fn tables_lacking_a_column(survey: &CatalogSnapshot, scope: &Scope) -> BTreeSet<TableId> {
+    let tables = survey.tables.iter().filter_map(|(name, shown)| match shown {
+        Shown::Table(shape) if scope.admits(name) => Some((
+            name,
+            shape.columns.iter().map(|column| column.name.as_str()).collect(),
+        )),
+        _ => None,
+    });
+    let rules = &scope.settings.common.filters.named_columns;
+    rules
+        .lacking_tables(&Vec::from_iter(tables))
+        .into_iter()
+        .cloned()
+        .collect()
+}
+
 impl Entry {
+    /// Notes that any column can be a hidden one under another name.
+    pub(super) fn suspect_all_columns(&mut self) {
+        for column in &mut self.shape.columns {
+            column.mark = Some(Mark::new(String::new(), Hiding::Whole));
+        }
+        self.view = None;
+    }
+
     pub(super) fn has_secrets(&self) -> bool {
         self.condition.is_some() || self.excluded_as.is_some() || self.shape.columns.iter().any(is_hidden)
     }

@@ -13,7 +13,7 @@ use towpath_mysql_ddl::shape::{Column, ForeignKey, Shape};
 use super::Reload;
 use super::cascades::Children;
 use super::conditions::{mark_possible_renames, unmute_tables};
-use super::hiding::Originals;
+use super::hiding::{Originals, tables_lacking_a_column};
 use super::server::{CatalogSnapshot, Request, Shown};
 use super::state::{Entry, Flaw};
 use super::tables::Tables;
@@ -55,6 +55,10 @@ pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: CatalogSna
         originals.note_losses(|name| survey.tables.get(name).filter(|_| !is_mentioned(name)));
     }
     let scope = Arc::clone(tables.scope());
+    let lacking = match originals {
+        None => tables_lacking_a_column(&survey, &scope),
+        Some(_) => BTreeSet::new(),
+    };
 
     if survey.is_listing && !tables.surveys().has_listed() {
         tables.mark_listed();
@@ -75,7 +79,11 @@ pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: CatalogSna
         }
 
         let is_new = matches!(shown, Shown::Table(_)) && !tables.entry(&name).is_some_and(Entry::has_columns);
+        let lacks_column = lacking.contains(&name);
         adopt_table(tables, children, name, shown, survey.time_ms);
+        if lacks_column && let Some(entry) = tables.edit(&key) {
+            entry.suspect_all_columns();
+        }
         if is_new && let Some((originals, entry)) = originals.as_ref().zip(tables.edit(&key)) {
             originals.pass_on(entry, &scope);
         }

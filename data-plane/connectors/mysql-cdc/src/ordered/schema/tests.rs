@@ -370,6 +370,15 @@ fn hidden_column_stays_hidden_under_a_new_name_until_a_rule_hides_or_allows_it()
 }
 
 #[test]
+fn column_that_was_renamed_before_the_first_start_stays_hidden() {
+    let rule = (MASK.0, r"db\.t\.a");
+    assert_eq!(surveyed(TABLE, &[rule]).table("t").withheld, None);
+
+    let schema = surveyed(&TABLE.replace("a varchar", "c varchar"), &[rule]);
+    assert!(schema.table("t").withheld.unwrap().fix.contains("`db.t.*`"));
+}
+
+#[test]
 fn column_that_is_renamed_and_moved_without_logged_statements_stays_hidden() {
     let renamed = TABLE.replace("a varchar", "c varchar");
     for is_dropped in [true, false] {

@@ -120,9 +120,17 @@ impl HiddenTables {
             let older = older.map(|(_, one)| Hidden::from_definition(one).outline());
             Vec::from_iter(older.chain(departed.iter().cloned()))
         });
+        let lacking = if known.is_empty() {
+            tables_lacking_a_column(reading, filters)
+        } else {
+            BTreeSet::new()
+        };
         for (&oid, definition) in new {
             let mut table = self.tables.remove(&oid).unwrap_or_default();
             table.describe(definition);
+            if lacking.contains(&table.name) {
+                table.marks.fill(Some(Mark::new(String::new(), Hiding::Whole)));
+            }
             let own = table.outline();
             for original in &originals {
                 // The tables that exist when a pipeline is created are the user's choice.
@@ -194,6 +202,18 @@ impl HiddenTables {
             self.tables.insert(oid, table);
         }
     }
+}
+
+/// Returns the tables that lack a column which a rule hides. Any of their columns can be that one.
+fn tables_lacking_a_column<'a>(reading: &'a Reading, filters: &Filters) -> BTreeSet<&'a TableId> {
+    let tables = reading.definitions.tables.values().map(|definition| {
+        let columns = definition.surveyed.own.attributes.iter();
+        (
+            &definition.surveyed.listed.id,
+            columns.map(|column| column.name.as_str()).collect(),
+        )
+    });
+    filters.named_columns.lacking_tables(&Vec::from_iter(tables))
 }
 
 impl Original {

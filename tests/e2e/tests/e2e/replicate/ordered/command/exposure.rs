@@ -227,3 +227,29 @@ async fn search_gets_only_what_its_rules_name_even_if_they_are_forgotten() {
         "{found}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn column_that_is_renamed_before_the_first_offset_is_not_copied() {
+    let services = Services::require(&[Service::Postgres]).await.unwrap();
+    let source = Postgres::create(&services, "early_rename").await;
+    let target = Postgres::create(&services, "early_rename_copy").await;
+    source.run(BLOG).await;
+    let user = User::new();
+    let command = format!(
+        "--from {} --to {} --mask authors.email --mask authors.password_hash",
+        source.url(),
+        target.url()
+    );
+
+    let mut process = user.start(&command);
+    await_line(&mut process, "Starting the copy").await;
+    process.kill().unwrap();
+    source
+        .run("ALTER TABLE authors RENAME COLUMN email TO contact")
+        .await;
+
+    let mut process = user.start(&command);
+    await_line(&mut process, "under a name that no rule hides").await;
+    assert!(!target.sql("SELECT * FROM authors").await.contains("private-"));
+    assert!(process.terminate(TIMEOUT).await.unwrap().success());
+}
