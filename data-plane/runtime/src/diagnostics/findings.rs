@@ -21,7 +21,7 @@ pub(crate) const FINDINGS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a sink's topic must be missing before it is reported. The delay gives a broker time to auto-create the
 /// topic. It also gives a source that was created together with the sink time to write to the topic.
 const MISSING_AFTER: Duration = Duration::from_secs(7);
-/// How long a pipeline's task may take to start. An ordered sink may receive nothing for the same time.
+/// How long a connector instance or task may take to start. An ordered sink may receive nothing for the same time.
 const SLOW_START_AFTER: Duration = Duration::from_secs(30);
 
 /// The current findings of a connector instance or task.
@@ -242,34 +242,35 @@ impl Diagnostics {
     }
 }
 
-/// Returns a finding if a pipeline's task is slow to start, because the copy is stale until the task has started. Other
-/// tasks are not reported, because their plugins may be slow to start by design.
+/// Returns a finding if a connector instance or task is slow to start, because it moves no data until it has started.
 pub(super) fn slow_start(
     meter: &TaskMeter,
     config: &ConfigMap,
     state: UnitState,
     time: Duration,
 ) -> Option<UnitFinding> {
-    let backfills = config.get("auto.backfill").unwrap_or_default();
-    let is_copy =
-        Handling::from_config(config).exchanges_reports || backfills.trim().eq_ignore_ascii_case("true");
-    if !is_copy || time < SLOW_START_AFTER {
+    if time < SLOW_START_AFTER {
         return None;
     }
 
+    let backfills = config.get("auto.backfill").unwrap_or_default();
+    let is_copy =
+        Handling::from_config(config).exchanges_reports || backfills.trim().eq_ignore_ascii_case("true");
     let is_starting = match state {
         UnitState::Unassigned | UnitState::Restarting => true,
         // A CDC task connects in its first polls. Until it reads, it reports no lag and a snapshot without tables.
-        UnitState::Running => {
+        UnitState::Running if is_copy => {
             let metrics = meter.source_metrics()?;
             metrics.capture_status()?.lag.is_none() && metrics.progress().snapshot?.tables == 0
         }
-        UnitState::Paused | UnitState::Stopped | UnitState::Failed => false,
+        UnitState::Running | UnitState::Paused | UnitState::Stopped | UnitState::Failed => false,
     };
+
     is_starting.then(|| {
         let seconds = SLOW_START_AFTER.as_secs();
-        let message = format!("it is still starting after {seconds} seconds, so the copy gets no changes");
-        let fix = "check the servers that it uses for overload, locks and long transactions";
+        let effect = if is_copy { "the copy gets no changes" } else { "it moves no data" };
+        let message = format!("it is still starting after {seconds} seconds, so {effect}");
+        let fix = "check the servers that it uses for overload, locks and long transactions, and that the worker can reach them";
         UnitFinding::new(FindingKind::NoProgress.code(), Severity::Degraded, message, fix)
     })
 }

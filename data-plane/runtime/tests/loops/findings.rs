@@ -367,13 +367,27 @@ async fn source_is_a_late_writer_only_with_records_in_flight_after_its_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn source_of_a_pipeline_is_degraded_while_it_starts_slowly() {
-    let mut harness = Harness::new("finding-slow-start");
-    harness.script.with(|s| s.start_hangs = true);
-    harness.start_source(&[("auto.backfill", "true")]);
-    stays(&harness, &[], 2 * DEADLINE).await;
-    let found = becomes(&harness, &[("no-progress", Degraded)]).await;
-    assert!(found[0].message.contains("still starting"), "{found:?}");
+async fn task_is_degraded_while_it_starts_slowly() {
+    for (name, backfills, effect) in [
+        ("finding-slow-start", "false", "it moves no data"),
+        ("finding-slow-copy-start", "true", "the copy gets no changes"),
+    ] {
+        let mut harness = Harness::new(name);
+        harness.script.with(|s| s.start_hangs = true);
+        harness.start_source(&[("auto.backfill", backfills)]);
+        stays(&harness, &[], 2 * DEADLINE).await;
+        let found = becomes(&harness, &[("no-progress", Degraded)]).await;
+        let expected = format!("it is still starting after 30 seconds, so {effect}");
+        assert_eq!(found[0].message, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn started_connector_instance_is_not_a_slow_start() {
+    let mut harness = Harness::new("finding-started-instance");
+    harness.start_connector();
+    stays(&harness, &[], MINUTE).await;
+    harness.stop().await;
 }
 
 #[tokio::test(start_paused = true)]

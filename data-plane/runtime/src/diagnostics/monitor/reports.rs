@@ -71,10 +71,7 @@ impl UnitMonitor {
             (lifecycle.state(), lifecycle.time_in_state())
         };
         let is_running = unit_state == UnitState::Running;
-        let slow_start = self
-            .unit
-            .task_number()
-            .and_then(|_| slow_start(&self.meter, &spec.connector_config, unit_state, time_in_state));
+        let slow_start = slow_start(&self.meter, &spec.connector_config, unit_state, time_in_state);
 
         let state = self.lock();
         // Ignore the wait if the plugin reports the outage itself, because the plugin knows better how severe it is.
