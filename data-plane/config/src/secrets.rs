@@ -8,6 +8,7 @@ mod scope;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_plugin_catalog::InstalledPlugins;
@@ -22,7 +23,26 @@ pub(crate) const HIDDEN: &str = "[hidden]";
 const DISTINCTIVE_BYTES: usize = 12;
 
 /// Resolves `${provider:path:key}` references in values. This happens only on the worker, so secrets never leave it.
-pub type Resolve = dyn Fn(&ConfigMap) -> towpath_connect::Result<ConfigMap> + Send + Sync;
+pub type Resolve = dyn Fn(&ConfigMap) -> Result<Substituted> + Send + Sync;
+
+/// The result of [`Resolve`].
+#[derive(Debug)]
+pub struct Substituted {
+    pub config: ConfigMap,
+    pub ttls: Ttls,
+}
+
+impl From<ConfigMap> for Substituted {
+    fn from(config: ConfigMap) -> Self {
+        Self {
+            config,
+            ttls: Ttls::new(),
+        }
+    }
+}
+
+/// The time after which a provided value expires, keyed by reference. Values that do not expire are omitted.
+pub type Ttls = BTreeMap<String, Duration>;
 
 /// Values from config providers, keyed by `${provider:path:key}` reference. An unresolved reference maps to itself.
 pub type Provided = BTreeMap<String, String>;
@@ -32,6 +52,7 @@ pub struct Resolved {
     pub config: ConfigMap,
     pub masking: Masking,
     pub provided: Provided,
+    pub ttls: Ttls,
 }
 
 impl Resolved {
@@ -50,10 +71,11 @@ impl Resolved {
             }
         }
 
+        let substituted = resolve(&asked)?;
         let mut config = raw.clone();
         let mut provided = Provided::new();
         let mut masking = Masking::default();
-        for (key, value) in resolve(&asked)?.iter() {
+        for (key, value) in substituted.config.iter() {
             let Some(value) = value else { continue };
             if raw.contains_key(key) {
                 config.insert(key, value);
@@ -73,6 +95,7 @@ impl Resolved {
             config,
             masking,
             provided,
+            ttls: substituted.ttls,
         })
     }
 }

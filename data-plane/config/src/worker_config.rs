@@ -71,7 +71,7 @@ impl ProviderSettings {
     }
 
     /// Whether its values are polled for changes. Other providers are not, because they may charge for each call or
-    /// issue new credentials.
+    /// issue new credentials. They are asked again only when a value expires.
     pub fn is_watched(&self) -> bool {
         self.reads_files()
             || matches!(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use towpath_builtins::config_providers::{ConfigProvider, ConfigProviders, Environment};
-use towpath_config::secrets::Resolve;
+use towpath_config::secrets::{Resolve, Substituted};
 use towpath_connect::{ConfigMap, Result};
 use towpath_kubernetes::{ApiSettings, Kind, KubernetesConfigProvider};
 use towpath_plugin_host::Hosted;
@@ -15,7 +15,10 @@ use towpath_plugin_host::Hosted;
 pub(crate) fn resolver(file: &ConfigMap, hosted: &Hosted) -> Result<Arc<Resolve>> {
     let others = |class: &str, params: &ConfigMap| other_provider(class, params, hosted);
     let providers = ConfigProviders::from_worker_with(file, &Environment::new(variable), others)?;
-    Ok(Arc::new(move |config| providers.resolve(config)))
+    Ok(Arc::new(move |raw| {
+        let (config, ttls) = providers.resolve(raw)?;
+        Ok(Substituted { config, ttls })
+    }))
 }
 
 /// Creates a Kubernetes provider, or a Java provider from `plugin.path`.

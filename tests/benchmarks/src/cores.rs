@@ -88,7 +88,7 @@ async fn measure(columns: usize) -> Outcome<f64> {
         clients: Arc::new(kafka.clone()),
         offsets: Arc::new(MemoryOffsetStore::default()),
         reports: Arc::new(NoReports),
-        resolve: Arc::new(|config| Ok(config.clone())),
+        resolve: Arc::new(|config| Ok(config.clone().into())),
         settings: Default::default(),
         offsets_in_kafka: None,
         fences: Arc::default(),

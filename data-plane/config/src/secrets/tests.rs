@@ -12,7 +12,8 @@ fn resolved(entries: &[(&str, &str)], provided: &str) -> Resolved {
         let entries = config.iter();
         Ok(entries
             .map(|(key, value)| (key, value.unwrap().replace(REFERENCE, &provided)))
-            .collect())
+            .collect::<ConfigMap>()
+            .into())
     };
     let plugins = InstalledPlugins::of(towpath_builtins::plugins());
     Resolved::new(&entries.iter().copied().collect(), &resolve, &plugins).unwrap()

@@ -13,6 +13,7 @@ pub use file::FileConfigProvider;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
+use std::time::Duration;
 
 use indexmap::IndexMap;
 use placeholder::{Piece, pieces};
@@ -28,7 +29,29 @@ pub trait ConfigProvider: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// `Config` if the path cannot be read.
-    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<HashMap<String, String>>;
+    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<ConfigData>;
+}
+
+/// A provider's values at one path, by key. `Debug` omits the values, which may be secrets.
+#[derive(Default)]
+pub struct ConfigData {
+    pub values: HashMap<String, String>,
+    /// The time after which the values expire, if they do.
+    pub ttl: Option<Duration>,
+}
+
+impl fmt::Debug for ConfigData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigData")
+            .field("ttl", &self.ttl)
+            .finish_non_exhaustive()
+    }
+}
+
+impl From<HashMap<String, String>> for ConfigData {
+    fn from(values: HashMap<String, String>) -> Self {
+        Self { values, ttl: None }
+    }
 }
 
 /// A worker's config providers, by their configured names.
@@ -97,11 +120,11 @@ impl ConfigProviders {
     }
 
     /// Replaces each placeholder with its value. Unknown placeholders are left unchanged, and substituted values are
-    /// not resolved again.
+    /// not resolved again. Also returns the TTL of each placeholder whose value expires.
     ///
     /// # Errors
     /// `Config` if a provider fails to read a path.
-    pub fn resolve(&self, config: &ConfigMap) -> Result<ConfigMap> {
+    pub fn resolve(&self, config: &ConfigMap) -> Result<(ConfigMap, BTreeMap<String, Duration>)> {
         let found = self.look_up(config)?;
         let mut resolved = ConfigMap::new();
         for (key, value) in config.iter() {
@@ -110,7 +133,18 @@ impl ConfigProviders {
                 None => resolved.insert_null(key),
             }
         }
-        Ok(resolved)
+
+        let values = config.iter().filter_map(|(_, value)| value);
+        let ttls = values.flat_map(pieces).filter_map(|piece| match piece {
+            Piece::Text(_) => None,
+            Piece::Placeholder {
+                whole,
+                provider,
+                path,
+                ..
+            } => Some((whole.to_owned(), found.get(&(provider, path))?.ttl?)),
+        });
+        Ok((resolved, ttls.collect()))
     }
 
     /// Looks up all placeholders, with one call per provider and path.
@@ -134,8 +168,8 @@ impl ConfigProviders {
     }
 }
 
-/// Values by provider and path, then by key.
-type Found<'c> = HashMap<(&'c str, &'c str), HashMap<String, String>>;
+/// Values by provider and path.
+type Found<'c> = HashMap<(&'c str, &'c str), ConfigData>;
 
 fn substitute(value: &str, found: &Found<'_>) -> String {
     pieces(value)
@@ -148,7 +182,7 @@ fn substitute(value: &str, found: &Found<'_>) -> String {
                 key,
             } => found
                 .get(&(provider, path))
-                .and_then(|values| values.get(key))
+                .and_then(|data| data.values.get(key))
                 .map_or(whole, String::as_str),
         })
         .collect()

@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
-use towpath_builtins::config_providers::ConfigProvider;
+use towpath_builtins::config_providers::{ConfigData, ConfigProvider};
 use towpath_connect::{ConfigMap, Result};
 
 use api::Api;
@@ -61,13 +61,14 @@ impl KubernetesConfigProvider {
 }
 
 impl ConfigProvider for KubernetesConfigProvider {
-    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<HashMap<String, String>> {
+    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<ConfigData> {
         // Use `block_in_place` where possible, because a starting task calls this on a Tokio worker thread, whose other
         // Tokio tasks must keep running.
-        match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        let values = match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
             Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(|| self.read(path, keys)),
             _ => self.read(path, keys),
-        }
+        };
+        values.map(ConfigData::from)
     }
 }
 

@@ -64,7 +64,7 @@ fn secret(password_base64: &str) -> Value {
 }
 
 fn value(provider: &KubernetesConfigProvider, path: &str, key: &str) -> Result<String> {
-    Ok(provider.get(path, &BTreeSet::from([key]))?[key].clone())
+    Ok(provider.get(path, &BTreeSet::from([key]))?.values[key].clone())
 }
 
 #[tokio::test(start_paused = true)]

@@ -267,6 +267,7 @@ pub(crate) enum FromHost {
     /// The response of a config provider.
     Values {
         values: Config,
+        ttl_ms: Option<u64>,
     },
     /// The response of a predicate: one result per record.
     Tested {

@@ -1,10 +1,11 @@
 //! Config providers that run in the plugin host process.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::os::unix::net::UnixStream;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
-use towpath_builtins::config_providers::ConfigProvider;
+use towpath_builtins::config_providers::{ConfigData, ConfigProvider};
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 
 use crate::HostedPlugin;
@@ -47,7 +48,7 @@ impl HostedConfigProvider {
 }
 
 impl ConfigProvider for HostedConfigProvider {
-    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<HashMap<String, String>> {
+    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<ConfigData> {
         let question = ToHost::GetValues { path, keys };
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let answer = match running.as_mut().map(|stream| link::ask(stream, &question)) {
@@ -59,11 +60,13 @@ impl ConfigProvider for HostedConfigProvider {
         };
 
         match answer {
-            Frame::Message(FromHost::Values { values }) => Ok(values
-                .0
-                .into_iter()
-                .filter_map(|(key, value)| Some((key, value?)))
-                .collect()),
+            Frame::Message(FromHost::Values { values, ttl_ms }) => {
+                let values = values.0.into_iter();
+                Ok(ConfigData {
+                    values: values.filter_map(|(key, value)| Some((key, value?))).collect(),
+                    ttl: ttl_ms.map(Duration::from_millis),
+                })
+            }
             Frame::Message(FromHost::Error(thrown)) => Err(ConnectorError::config(format!(
                 "{} has no value at this path",
                 self.plugin.class

@@ -1,11 +1,13 @@
 //! Tracks the secrets that a connector or task started with, and implements `config.action.reload` by polling them
-//! for changes.
+//! for changes, or reading them again when they expire.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use towpath_config::secrets::{Masking, Provided, Resolved, check_provided, references};
+use tokio::time::Instant;
+use towpath_config::secrets::{Masking, Provided, Resolved, Substituted, Ttls, check_provided, references};
 use towpath_config::worker_config::{ProviderSettings, config_providers};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
@@ -19,9 +21,26 @@ const DEBOUNCE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct UnitSecrets {
-    /// The provided values in use, and the guard that masks them. A std mutex: never held across an await.
-    used: Mutex<(Provided, Masking)>,
+    /// A std mutex: never held across an await.
+    used: Mutex<Used>,
     has_references: Notify,
+}
+
+/// The provided values in use.
+#[derive(Default)]
+struct Used {
+    provided: Provided,
+    masking: Masking,
+    /// When the values that have a TTL expire, by reference.
+    expiries: BTreeMap<String, Instant>,
+}
+
+impl Used {
+    fn note_ttls(&mut self, ttls: Ttls) {
+        let now = Instant::now();
+        let expiry = |(reference, ttl): (String, Duration)| Some((reference, now.checked_add(ttl)?));
+        self.expiries.extend(ttls.into_iter().filter_map(expiry));
+    }
 }
 
 impl UnitSecrets {
@@ -49,9 +68,10 @@ impl UnitSecrets {
         // Remember a missing value too, so that its arrival counts as a change.
         let checked = check_provided(raw, &resolved.provided, &environment.plugins.worker);
 
-        let (provided, masking) = &mut *self.used();
-        provided.extend(resolved.provided);
-        masking.merge(resolved.masking);
+        let mut used = self.used();
+        used.provided.extend(resolved.provided);
+        used.masking.merge(resolved.masking);
+        used.note_ttls(resolved.ttls);
         checked.map(|()| resolved.config)
     }
 
@@ -65,13 +85,13 @@ impl UnitSecrets {
             .map(|reference| (reference.to_owned(), reference.to_owned()))
             .collect();
         if (environment.resolve)(&unresolved.iter().collect()).is_err() {
-            self.used().0.extend(unresolved);
+            self.used().provided.extend(unresolved);
             self.has_references.notify_one();
         }
     }
 
     pub(super) fn provided(&self) -> Provided {
-        self.used().0.clone()
+        self.used().provided.clone()
     }
 
     /// Waits until a watched secret has changed, so that the connector or task should restart.
@@ -87,32 +107,57 @@ impl UnitSecrets {
         let mut has_warned = false;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let mut watched = self.provided();
-            watched.retain(|reference, _| prefixes.iter().any(|prefix| reference.starts_with(prefix)));
+            let renewed = self.has_renewed_values(environment).await;
+            let edited = self.has_edited_values(environment, &prefixes).await;
+            if matches!(renewed, Ok(true)) || matches!(edited, Ok(true)) {
+                tracing::info!("a value from a config provider has changed; restarting");
+                return;
+            }
 
-            let found = new_values(environment, &watched).await;
-            if let Err(error) = &found
+            let error = renewed.and(edited).err();
+            if let Some(error) = &error
                 && !has_warned
             {
                 tracing::warn!(error = %Chain(error), "a secret cannot be read again; the old values stay in use");
             }
-            has_warned = found.is_err();
-            let Ok(Some(new)) = found else {
-                continue;
-            };
-
-            tokio::time::sleep(DEBOUNCE).await;
-            if new_values(environment, &watched)
-                .await
-                .is_ok_and(|again| again == Some(new))
-            {
-                tracing::info!("a value from a config provider has changed; restarting");
-                return;
-            }
+            has_warned = error.is_some();
         }
     }
 
-    fn used(&self) -> MutexGuard<'_, (Provided, Masking)> {
+    /// Whether a value that expires before the next check has changed. It is read only once, because a provider may
+    /// issue new credentials on every call.
+    async fn has_renewed_values(&self, environment: &Environment) -> Result<bool> {
+        let next_check = Instant::now() + CHECK_INTERVAL;
+        let expiring = {
+            let used = self.used();
+            let mut expiring = used.provided.clone();
+            expiring.retain(|reference, _| used.expiries.get(reference).is_some_and(|at| *at <= next_check));
+            expiring
+        };
+
+        let new = read_again(environment, &expiring).await?;
+        let mut used = self.used();
+        used.expiries
+            .retain(|reference, _| !expiring.contains_key(reference));
+        used.note_ttls(new.ttls);
+        Ok(differs(&new.config, &expiring))
+    }
+
+    /// Whether a value of a polled provider has changed, and is stable.
+    async fn has_edited_values(&self, environment: &Environment, prefixes: &[String]) -> Result<bool> {
+        let mut watched = self.provided();
+        watched.retain(|reference, _| prefixes.iter().any(|prefix| reference.starts_with(prefix)));
+        let new = read_again(environment, &watched).await?.config;
+        if !differs(&new, &watched) {
+            return Ok(false);
+        }
+
+        tokio::time::sleep(DEBOUNCE).await;
+        let again = read_again(environment, &watched).await;
+        Ok(again.is_ok_and(|again| again.config == new))
+    }
+
+    fn used(&self) -> MutexGuard<'_, Used> {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -127,21 +172,28 @@ fn watched_prefixes(worker: &ConfigMap) -> Vec<String> {
         .collect()
 }
 
-/// Resolves the references again, and returns `None` if no value has changed. A value that has disappeared is an error
-/// rather than a change, so that a working task is not restarted.
-async fn new_values(environment: &Environment, old: &Provided) -> Result<Option<ConfigMap>> {
+/// Resolves the references again. A value that has disappeared is an error rather than a change, so that a working task
+/// is not restarted.
+async fn read_again(environment: &Environment, old: &Provided) -> Result<Substituted> {
+    if old.is_empty() {
+        return Ok(ConfigMap::new().into());
+    }
+
     let asked: ConfigMap = old.keys().map(|reference| (reference, reference)).collect();
     let resolve = Arc::clone(&environment.resolve);
     let new = tokio::task::spawn_blocking(move || resolve(&asked))
         .await
         .map_err(|cause| ConnectorError::bug("a config provider has panicked").with_source(cause))??;
-    let mut has_changed = false;
     for (reference, before) in old {
-        let now = new.get(reference).unwrap_or_default();
+        let now = new.config.get(reference).unwrap_or_default();
         if now != before && (now == reference || now.trim().is_empty()) {
             return Err(ConnectorError::config(format!("{reference} is missing or empty")));
         }
-        has_changed |= now != before;
     }
-    Ok(has_changed.then_some(new))
+    Ok(new)
+}
+
+fn differs(new: &ConfigMap, old: &Provided) -> bool {
+    old.iter()
+        .any(|(reference, before)| new.get(reference).unwrap_or_default() != before)
 }

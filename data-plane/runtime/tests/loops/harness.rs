@@ -128,7 +128,7 @@ impl Harness {
             clients: Arc::new(kafka.clone()),
             offsets: Arc::clone(&store) as _,
             reports: Arc::clone(&seen) as _,
-            resolve: Arc::new(|config| Ok(config.clone())),
+            resolve: Arc::new(|config| Ok(config.clone().into())),
             settings: RuntimeSettings {
                 offset_flush_interval: Duration::from_secs(1),
                 ..Default::default()

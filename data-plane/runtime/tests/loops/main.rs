@@ -8,6 +8,7 @@ mod backlog;
 mod converter_lookups;
 mod exactly_once;
 mod exactly_once_switching;
+mod expiring_secrets;
 mod findings;
 mod harness;
 mod last_poll;

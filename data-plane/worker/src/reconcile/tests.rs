@@ -124,7 +124,7 @@ fn environment(outbox: &Arc<Outbox>) -> Environment {
         clients: Arc::new(MemoryKafka::new()),
         offsets: Arc::new(MemoryOffsetStore::default()),
         reports: Arc::clone(outbox) as _,
-        resolve: Arc::new(|config| Ok(config.clone())),
+        resolve: Arc::new(|config| Ok(config.clone().into())),
         settings: RuntimeSettings::default(),
         offsets_in_kafka: None,
         fences: Arc::default(),

@@ -34,7 +34,8 @@ fn environment() -> Environment {
         Ok(config
             .iter()
             .map(|(key, value)| (key, resolve(value.unwrap())))
-            .collect())
+            .collect::<ConfigMap>()
+            .into())
     });
     environment
 }

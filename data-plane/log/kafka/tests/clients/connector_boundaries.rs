@@ -160,7 +160,7 @@ pub(crate) fn environment(
         clients,
         offsets: Arc::new(MemoryOffsetStore::default()),
         reports: Arc::clone(seen) as _,
-        resolve: Arc::new(|config| Ok(config.clone())),
+        resolve: Arc::new(|config| Ok(config.clone().into())),
         settings: RuntimeSettings::default(),
         offsets_in_kafka: None,
         fences: Arc::default(),

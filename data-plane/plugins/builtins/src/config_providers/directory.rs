@@ -7,7 +7,7 @@ use towpath_config_files::text;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 
 use super::allowed_paths::AllowedPaths;
-use super::{ConfigProvider, file};
+use super::{ConfigData, ConfigProvider, file};
 
 /// Resolves a placeholder whose path is a directory and whose key is a file name. The value is the file's entire
 /// contents.
@@ -29,11 +29,11 @@ impl DirectoryConfigProvider {
 }
 
 impl ConfigProvider for DirectoryConfigProvider {
-    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<HashMap<String, String>> {
+    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<ConfigData> {
         let mut found = HashMap::new();
         let directory = match self.allowed.check(path) {
             Some(directory) if !path.is_empty() && directory.is_dir() => directory,
-            _ => return Ok(found),
+            _ => return Ok(ConfigData::default()),
         };
         for key in keys.iter().filter(|key| is_file_name(key)) {
             let file = directory.join(key);
@@ -48,7 +48,7 @@ impl ConfigProvider for DirectoryConfigProvider {
             let text = text::decode(&bytes).map_err(|cause| failed(cause.into()))?;
             found.insert((*key).to_owned(), text.into_owned());
         }
-        Ok(found)
+        Ok(found.into())
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use towpath_connect::{ConfigMap, ConnectorError, Pattern, Result};
 
-use super::ConfigProvider;
+use super::{ConfigData, ConfigProvider};
 
 const ALLOWLIST: &str = "allowlist.pattern";
 
@@ -55,7 +55,7 @@ impl EnvVarConfigProvider {
 }
 
 impl ConfigProvider for EnvVarConfigProvider {
-    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<HashMap<String, String>> {
+    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<ConfigData> {
         if !path.is_empty() {
             return Err(ConnectorError::config(format!(
                 "Path is not supported for EnvVarConfigProvider, invalid value '{path}'"
@@ -67,6 +67,7 @@ impl ConfigProvider for EnvVarConfigProvider {
                 .is_none_or(|allowed| allowed.is_full_match(key))
         };
         let value = |key: &&str| Some(((*key).to_owned(), (self.environment.0)(key)?));
-        Ok(keys.iter().filter(is_allowed).filter_map(value).collect())
+        let values: HashMap<_, _> = keys.iter().filter(is_allowed).filter_map(value).collect();
+        Ok(values.into())
     }
 }

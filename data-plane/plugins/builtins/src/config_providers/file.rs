@@ -6,7 +6,7 @@ use std::path::Path;
 use towpath_connect::{ConfigMap, ConnectorError, Result, properties};
 
 use super::allowed_paths::AllowedPaths;
-use super::{ConfigProvider, MAX_FILE_BYTES};
+use super::{ConfigData, ConfigProvider, MAX_FILE_BYTES};
 
 /// Resolves a placeholder whose path is a properties file and whose key is a key in that file.
 #[derive(Debug)]
@@ -27,18 +27,19 @@ impl FileConfigProvider {
 }
 
 impl ConfigProvider for FileConfigProvider {
-    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<HashMap<String, String>> {
+    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<ConfigData> {
         if path.is_empty() {
-            return Ok(HashMap::new());
+            return Ok(ConfigData::default());
         }
         let Some(file) = self.allowed.check(path) else {
-            return Ok(HashMap::new());
+            return Ok(ConfigData::default());
         };
         let failed = || ConnectorError::config(format!("Could not read properties from file {path}"));
         let bytes = read(&file).map_err(|cause| failed().with_source(cause))?;
         let found = properties::parse_bytes(&bytes).map_err(|cause| failed().with_source(cause))?;
         let value = |key: &&str| Some(((*key).to_owned(), found.get(key)?.to_owned()));
-        Ok(keys.iter().filter_map(value).collect())
+        let values: HashMap<_, _> = keys.iter().filter_map(value).collect();
+        Ok(values.into())
     }
 }
 

@@ -56,7 +56,7 @@ fn providers(entries: &[(&str, &str)]) -> Result<ConfigProviders> {
 }
 
 fn resolve(providers: &ConfigProviders, value: &str) -> Result<String> {
-    let resolved = providers.resolve(&[("k", value)].into_iter().collect())?;
+    let (resolved, _) = providers.resolve(&[("k", value)].into_iter().collect())?;
     Ok(resolved.get("k").unwrap().to_owned())
 }
 
@@ -117,7 +117,7 @@ fn placeholders_are_not_resolved_recursively() {
 fn config_keys_and_null_values_are_not_resolved() {
     let mut config: ConfigMap = [("${env:USER}", "x")].into_iter().collect();
     config.insert_null("n");
-    assert_eq!(providers(&[]).unwrap().resolve(&config).unwrap(), config);
+    assert_eq!(providers(&[]).unwrap().resolve(&config).unwrap().0, config);
 }
 
 #[test]
@@ -282,4 +282,31 @@ proptest! {
             .collect();
         prop_assert_eq!(together, value);
     }
+}
+
+#[test]
+fn each_placeholder_gets_the_ttl_of_its_path() {
+    #[derive(Debug)]
+    struct Expiring;
+
+    impl ConfigProvider for Expiring {
+        fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<ConfigData> {
+            Ok(ConfigData {
+                values: keys.iter().map(|key| (key.to_string(), "v".to_owned())).collect(),
+                ttl: path.parse().ok().map(Duration::from_secs),
+            })
+        }
+    }
+
+    let mut providers = ConfigProviders::none();
+    providers.add("store", Box::new(Expiring));
+    let config = [("url", "${store:5:a}:${store:60:b}@${store:never:c}/${other:5:d}")];
+    let (resolved, ttls) = providers.resolve(&config.into_iter().collect()).unwrap();
+
+    assert_eq!(resolved.get("url"), Some("v:v@v/${other:5:d}"));
+    let seconds: Vec<_> = ttls
+        .iter()
+        .map(|(whole, ttl)| (whole.as_str(), ttl.as_secs()))
+        .collect();
+    assert_eq!(seconds, [("${store:5:a}", 5), ("${store:60:b}", 60)]);
 }

@@ -5,6 +5,7 @@ import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.IOException;
 import java.util.HashSet;
 import java.util.Set;
+import org.apache.kafka.common.config.ConfigData;
 import org.apache.kafka.common.config.provider.ConfigProvider;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -29,7 +30,12 @@ final class ProviderSession implements Session {
         question.path("keys").forEach(key -> keys.add(key.asText()));
         try {
             ObjectNode answer = Connection.message("values");
-            answer.set("values", Start.json(provider.get(question.path("path").asText(), keys).data()));
+            ConfigData data = provider.get(question.path("path").asText(), keys);
+            answer.set("values", Start.json(data.data()));
+            // Kafka ignores a negative TTL too.
+            if (data.ttl() != null && data.ttl() >= 0) {
+                answer.put("ttl_ms", data.ttl());
+            }
             return answer;
         } catch (Exception | LinkageError e) {
             LOG.warn("a config provider has no answer", e);
