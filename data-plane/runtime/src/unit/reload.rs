@@ -136,11 +136,16 @@ impl UnitSecrets {
         };
 
         let new = read_again(environment, &expiring).await?;
+        // Keep the old expiry of a changed value, so that it stays due if the caller is cancelled before the restart.
+        if differs(&new.config, &expiring) {
+            return Ok(true);
+        }
+
         let mut used = self.used();
         used.expiries
             .retain(|reference, _| !expiring.contains_key(reference));
         used.note_ttls(new.ttls);
-        Ok(differs(&new.config, &expiring))
+        Ok(false)
     }
 
     /// Whether a value of a polled provider has changed, and is stable.
