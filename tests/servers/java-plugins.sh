@@ -11,6 +11,9 @@ java_connectors=$(cache_folder java-connectors "$files/java-plugins/pom.xml")
 published_connectors=(file mirror debezium-postgres debezium-mysql debezium-mariadb debezium-jdbc mongodb iceberg)
 scripting_repository="$TOWPATH_CACHE/debezium-scripting-3.5.0.Final"
 own_plugins=$(cache_folder java-own-plugins "$files"/java-plugins/*.java)
+avro_source="$files/../benchmarks/java"
+mapfile -t avro_files < <(find "$avro_source" -type f | sort)
+avro_plugin=$(cache_folder java-avro "${avro_files[@]}")/avro
 
 fetch() { fetch_connectors file; }
 
@@ -54,6 +57,18 @@ build_own_plugins() { # FOLDER
         rm -r "$1/classes"
 }
 
+# Apicurio's Avro converter, with the benchmarks' resolver for Confluent's API. The manifest spares a worker the scan.
+build_avro_plugin() { # FOLDER
+    maven -f "$avro_source/pom.xml" dependency:copy "-DoutputDirectory=$1" &&
+        find "$avro_source" -name '*.java' -exec "$JAVA_HOME/bin/javac" -nowarn --release 17 \
+            -cp "$java_host/lib/*:$1/*" -d "$1/classes" {} + &&
+        mkdir -p "$1/classes/META-INF/services" &&
+        echo io.apicurio.registry.utils.converter.AvroConverter \
+            >"$1/classes/META-INF/services/org.apache.kafka.connect.storage.Converter" &&
+        "$JAVA_HOME/bin/jar" --create --file "$1/resolver.jar" -C "$1/classes" . &&
+        rm -r "$1/classes"
+}
+
 # Prints a folder for `plugin.path` with only these plugins, so that a worker scans no more than its test needs.
 plugin_path() { # NAME...
     local name folder chosen=()
@@ -61,6 +76,10 @@ plugin_path() { # NAME...
     for name in "$@"; do
         if [[ " ${published_connectors[*]} " == *" $name "* ]]; then fetch_connectors "$name"; fi
         folder=$java_connectors/$name
+        if [[ $name == avro ]]; then
+            build_once "$avro_plugin" build_avro_plugin
+            folder=$avro_plugin
+        fi
         [[ -d $folder ]] || folder=$own_plugins/$name
         [[ -d $folder ]] || die "there is no plugin \"$name\" in $java_connectors or $own_plugins"
         chosen+=("$folder")

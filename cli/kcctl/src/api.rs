@@ -29,6 +29,7 @@ mod rest;
 mod retry_policy;
 mod runs;
 mod same_port;
+mod shadows;
 mod stored;
 mod tenants;
 mod traced;

@@ -61,7 +61,7 @@ use self::lifecycle::{ConnectorNoun, RestartArgs, RestartTaskArgs, StopArgs};
 use self::loggers::{LoggerArgs, PatchLoggerArgs};
 use self::logs::LogsArgs;
 use self::members::MembersCommand;
-use self::migrate::MigrateCommand;
+pub(crate) use self::migrate::MigrateCommand;
 use self::offsets::{PatchOffsetsArgs, ResetOffsetsArgs};
 use self::patch::PatchArgs;
 use self::pipelines::delete::DeletePipelineArgs;

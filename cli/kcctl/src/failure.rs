@@ -54,7 +54,7 @@ pub(crate) enum CommandError {
     Copy(#[from] CopyError),
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    /// An error of `diff --exit-code` or `verify`. It exits with 2, because 1 means that there is a difference.
+    /// An error of `diff --exit-code`, `verify` or `migrate shadow`. It exits with 2, because 1 means that there is a difference.
     #[error(transparent)]
     NotCompared(Box<CommandError>),
     #[error("the tests in `{}` cannot be run", .file.display())]
@@ -132,12 +132,11 @@ pub(crate) enum CommandError {
     )]
     NoSuchCause(String),
     #[error(
-        "nothing was sent: the worker could not read all dead letters in time; try again, or name them individually"
+        "{failed} of the dead letters could not be replayed, and {sent} were sent: fix the cause, or replay each with a \
+         corrected `--value`"
     )]
-    DeadLettersUnread,
-    #[error(
-        "the oldest {count} dead letters were sent, and `--cause` would send them again; the next batch failed"
-    )]
+    NotAllReplayed { sent: usize, failed: usize },
+    #[error("the replay stopped after {count} dead letters; to continue, repeat it without `--again`")]
     PartlyReplayed { count: usize, source: ApiError },
     #[error("the backup cannot be written to `{}`", .file.display())]
     BackupFile {
@@ -291,8 +290,9 @@ impl CommandError {
             )),
             Self::TooOld { hint, .. } => hint.map(str::to_owned),
             Self::RestoreUnsupported { file } => Some(format!(
-                "`towpath-control-plane --restore {} --data-dir FOLDER` starts a new control plane from the backup; \
-                 the folder must be empty",
+                "`towpath-control-plane --restore {0} --data-dir FOLDER` starts a new control plane from the backup; \
+                 the folder must be empty. First see what it would start, with `towpath-control-plane --list-backup \
+                 {0}`; `--restore-stopped` starts nothing",
                 file.display()
             )),
             Self::NoOffsets { .. } => Some(

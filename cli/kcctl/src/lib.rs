@@ -43,7 +43,10 @@ pub fn run() -> ExitCode {
     };
     let printer = Printer::new(cli.global.quiet, config::no_color());
     let trace = CommandTrace::begin(&arguments, &printer);
-    let is_comparison = matches!(cli.command, Command::Verify(_));
+    let is_comparison = matches!(
+        cli.command,
+        Command::Verify(_) | Command::Migrate(commands::MigrateCommand::Shadow(_))
+    );
     let result = run_command(&printer, cli, trace.as_ref());
     let written = printer.finish().map_err(CommandError::Output);
     let result = result.and(written).map_err(|failure| match failure {

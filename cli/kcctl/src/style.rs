@@ -46,7 +46,9 @@ impl Style {
     pub(crate) fn states(self, text: &str) -> String {
         let paint = |word: &str| match word {
             "RUNNING" | "LIVE" | "INFO" => self.paint(GREEN, word),
-            "PAUSED" | "STOPPED" | "UNASSIGNED" | "WAITING" | "LOADING" | "DEBUG" => self.paint(YELLOW, word),
+            "PAUSED" | "STOPPED" | "UNASSIGNED" | "STARTING" | "WAITING" | "LOADING" | "DEBUG" => {
+                self.paint(YELLOW, word)
+            }
             "SKIPPING" | "FAILED" | "PARKED" | "ERROR" | "WARN" | "FATAL" => self.paint(RED, word),
             "TRACE" => self.paint(CYAN, word),
             other => other.to_owned(),

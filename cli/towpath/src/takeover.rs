@@ -1,8 +1,7 @@
-//! Lets `towpath server` take the place of a Kafka Connect worker: imports its connectors, and keeps every connector
-//! from running in two clusters. The checks run in one background task, until [`Takeover::stop`].
+//! Lets `towpath server` take the place of a Kafka Connect worker: imports its connectors, and detects another
+//! server with the same `group.id`. Both run in one background task, until [`Takeover::stop`].
 
 mod config_topic;
-mod guard;
 mod import;
 mod kafka;
 mod local;
@@ -19,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use towpath_kafka_api::ClientError;
 use towpath_worker::WorkerSettings;
 
-use self::guard::Guard;
 use self::import::Importer;
 use self::kafka::Kafka;
 pub(crate) use self::local::Local;
@@ -28,8 +26,6 @@ pub(crate) use self::twins::TwinError;
 
 /// How long the worker's start waits for a group coordinator. After that, the checks continue in parallel.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the worker's start waits for the first comparison with Kafka Connect.
-const GUARD_TIMEOUT: Duration = Duration::from_secs(15);
 const CLUSTER_ID_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) type ClusterIdReader = Arc<dyn Fn() -> Option<String> + Send + Sync>;
@@ -44,7 +40,7 @@ pub(crate) struct TakeoverArgs {
     import_debezium_version: Option<String>,
 }
 
-/// A failure of one round of a check, which the next round retries.
+/// A failure of one round of the import, which the next round retries.
 #[derive(Debug, thiserror::Error)]
 enum CheckError {
     #[error(transparent)]
@@ -68,8 +64,6 @@ struct Progress {
     kafka_reached: CancellationToken,
     /// No other cluster has this `group.id`, as far as can be known.
     admitted: CancellationToken,
-    /// The connectors that Kafka Connect runs have been stopped here.
-    guarded: CancellationToken,
     worker_started: CancellationToken,
 }
 
@@ -91,7 +85,7 @@ impl Takeover {
             };
             let mut presence = Presence::new(&kafka, &cluster);
             let importer = Importer::new(args, &kafka, &local, &cluster);
-            let checks = run(&mut presence, Guard::new(&kafka, &local), importer, &progress);
+            let checks = run(&mut presence, importer, &progress);
             let outcome = stop.run_until_cancelled(Box::pin(checks)).await;
             presence.leave().await;
             outcome.unwrap_or(Ok(()))
@@ -104,7 +98,6 @@ impl Takeover {
         let takeover = Self::default();
         takeover.progress.kafka_reached.cancel();
         takeover.progress.admitted.cancel();
-        takeover.progress.guarded.cancel();
         takeover
     }
 
@@ -116,12 +109,9 @@ impl Takeover {
         let progress = Arc::clone(&self.progress);
         let checked = async {
             let reached = tokio::time::timeout(COORDINATOR_TIMEOUT, progress.kafka_reached.cancelled());
-            let mut outcome = reached.await;
-            if outcome.is_ok() {
+            if reached.await.is_ok() {
                 progress.admitted.cancelled().await;
-                outcome = tokio::time::timeout(GUARD_TIMEOUT, progress.guarded.cancelled()).await;
-            }
-            if outcome.is_err() {
+            } else {
                 tracing::warn!(
                     "the check for other clusters with this `group.id` has timed out; the worker starts while the \
                      check is retried, so make sure that no other cluster runs its connectors"
@@ -168,7 +158,6 @@ async fn wait_for(cluster_id: ClusterIdReader) -> String {
 
 async fn run(
     presence: &mut Presence<'_>,
-    guard: Guard<'_>,
     importer: Importer<'_>,
     progress: &Progress,
 ) -> Result<(), TwinError> {
@@ -178,6 +167,6 @@ async fn run(
         progress.worker_started.cancelled().await;
         importer.run().await;
     };
-    tokio::join!(presence.watch(), guard.watch(&progress.guarded), import);
+    tokio::join!(presence.watch(), import);
     Ok(())
 }

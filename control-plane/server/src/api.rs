@@ -31,6 +31,7 @@ mod runs;
 mod schemas;
 mod security;
 mod session;
+mod shadows;
 mod tenants;
 #[cfg(test)]
 mod tests;
@@ -58,6 +59,7 @@ use towpath_wire::v1::placement_server::PlacementServer;
 use towpath_wire::v1::plugins_server::PluginsServer;
 use towpath_wire::v1::records_server::RecordsServer;
 use towpath_wire::v1::runs_server::RunsServer;
+use towpath_wire::v1::shadows_server::ShadowsServer;
 use towpath_wire::v1::tenants_server::TenantsServer;
 use towpath_wire::v1::verdicts_server::VerdictsServer;
 use towpath_wire::v1::verifications_server::VerificationsServer;
@@ -87,6 +89,7 @@ static OPERATIONS: LazyLock<Vec<Operation>> = LazyLock::new(|| {
         history::operations(),
         runs::operations(),
         verifications::operations(),
+        shadows::operations(),
         events::operations(),
         logs::operations(),
         load::operations(),
@@ -126,6 +129,7 @@ pub(crate) fn grpc_services(api: GrpcApi) -> RoutesBuilder {
         .add_service(PlacementServer::new(api.clone()))
         .add_service(RecordsServer::new(api.clone()))
         .add_service(RunsServer::new(api.clone()))
+        .add_service(ShadowsServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(TenantsServer::new(api.clone()))
         .add_service(VerdictsServer::new(api.clone()))
         .add_service(VerificationsServer::new(api.clone()))

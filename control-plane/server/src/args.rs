@@ -14,8 +14,8 @@ use towpath_transport::with_host;
 use towpath_types::{LogLevels, LogLevelsError, NodeId, SettingError};
 
 use crate::config::{
-    Config, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_PEER_ADDRESS, DEFAULT_REST_ADDRESS, Group,
-    MemberError, MembersFileError, Storage, default_lease, parse_members, read_members,
+    Backup, Config, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_PEER_ADDRESS, DEFAULT_REST_ADDRESS,
+    Group, MemberError, MembersFileError, Storage, default_lease, parse_members, read_members,
 };
 use crate::placement::{Balance, PlacementSettings};
 use crate::security::{Security, TlsFlags};
@@ -36,6 +36,9 @@ pub(crate) struct Args {
     /// is needed, so this can recover a cluster that has lost its majority
     #[arg(long, value_name = "FILE")]
     export_backup: Option<PathBuf>,
+    /// Verify a backup file, list its connectors and the states that --restore would give them, then exit
+    #[arg(long, value_name = "FILE", conflicts_with = "export_backup")]
+    pub(crate) list_backup: Option<PathBuf>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -90,6 +93,11 @@ struct Settings {
     /// forgotten, and anything that they still run is stopped when they register
     #[arg(long, env = "TOWPATH_RESTORE", conflicts_with = "join")]
     restore: Option<PathBuf>,
+    /// With --restore, stop every connector, so that none runs until you resume it. A connector with a schedule is
+    /// paused instead, which suspends the schedule [default: false]
+    #[arg(long, env = "TOWPATH_RESTORE_STOPPED")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    restore_stopped: Option<bool>,
     /// Host name or address at which others reach this node, if it listens on all interfaces [default: the host of
     /// --peer-address]
     #[arg(long, env = "TOWPATH_ADVERTISED_HOST")]
@@ -277,6 +285,7 @@ impl Settings {
             members_file: self.members_file.or(other.members_file),
             join: self.join.or(other.join),
             restore: self.restore.or(other.restore),
+            restore_stopped: self.restore_stopped.or(other.restore_stopped),
             advertised_host: self.advertised_host.or(other.advertised_host),
             lease_ms: self.lease_ms.or(other.lease_ms),
             election_timeout_ms: self.election_timeout_ms.or(other.election_timeout_ms),
@@ -363,7 +372,10 @@ impl Settings {
             peer_address: with_host(or(self.peer_address, DEFAULT_PEER_ADDRESS)),
             advertised_host: self.advertised_host,
             group,
-            restore: self.restore,
+            restore: self.restore.map(|file| Backup {
+                file,
+                stops_connectors: self.restore_stopped == Some(true),
+            }),
         };
 
         let election_timeout = self

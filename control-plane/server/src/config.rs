@@ -72,10 +72,18 @@ pub enum Storage {
         advertised_host: Option<String>,
         group: Group,
         /// The backup from which the group starts, if this node forms it.
-        restore: Option<PathBuf>,
+        restore: Option<Backup>,
     },
     /// A store that the embedding process has opened. It is shut down with the node.
     Given(Arc<dyn ClusterStore>),
+}
+
+/// A backup to restore.
+#[derive(Debug, Clone)]
+pub struct Backup {
+    pub file: PathBuf,
+    /// Whether no connector runs until a user resumes it.
+    pub stops_connectors: bool,
 }
 
 impl Storage {

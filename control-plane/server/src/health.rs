@@ -5,6 +5,7 @@ mod copies;
 mod differences;
 mod observations;
 mod overlay;
+mod partial;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -36,6 +37,7 @@ use crate::clock::now_ms;
 use crate::conflicts::Conflict;
 use crate::losses::Pipelines;
 use crate::missing_class;
+use crate::placement::is_starting;
 use crate::sessions::{Directory, LiveSession};
 
 /// The cluster as the leader knows it now. Create one for each request, so that listing many connectors stays linear.
@@ -47,6 +49,7 @@ pub(crate) struct Verdicts<'a> {
     conflicts: BTreeMap<ConnectorName, Vec<Conflict>>,
     unresolved: BTreeMap<&'a str, Vec<Unresolved<'a>>>,
     pipelines: Pipelines<'a>,
+    overlay: Arc<Overlay>,
     now: Instant,
 }
 
@@ -61,6 +64,7 @@ impl<'a> Verdicts<'a> {
             conflicts: directory.claims.conflicts(state),
             unresolved: differences::by_connector(state),
             pipelines: Pipelines::new(state),
+            overlay: directory.overlay(),
             now: Instant::now(),
         }
     }
@@ -111,6 +115,8 @@ impl<'a> Verdicts<'a> {
                 .filter_map(|conflict| conflict.reason(&may_view))
                 .collect(),
             stored,
+            awaits_resync_report: resync == Resync::Unknown,
+            overdue_since_ms: self.overlay.overdue.get(name).copied(),
             now: self.now,
         });
 
@@ -126,8 +132,31 @@ impl<'a> Verdicts<'a> {
             reason.fix = missing_class::advice(self.sessions.values(), &class);
         }
 
-        health.is_partial |= resync == Resync::Unknown && health.verdict() == v1::Verdict::Healthy;
+        let tasks = (0..)
+            .zip(&connector.tasks)
+            .map(|(number, task)| (Some(number), &task.unit));
+        let units = std::iter::once((None, &connector.unit)).chain(tasks);
+        let starting = units.filter_map(|(task, unit)| {
+            let worker_id = self.starting_worker(unit)?.to_owned();
+            Some(v1::StartingUnit { task, worker_id })
+        });
+        health.starting = starting.collect();
         Some(health)
+    }
+
+    /// Whether a connected worker is starting the unit.
+    pub(crate) fn is_starting(&self, id: &UnitId) -> bool {
+        self.state
+            .unit(id)
+            .and_then(|unit| self.starting_worker(unit))
+            .is_some()
+    }
+
+    /// Returns the address of the connected worker that is starting the unit.
+    fn starting_worker(&self, unit: &Unit) -> Option<&'a str> {
+        let id = &unit.holder.as_ref().filter(|_| is_starting(unit))?.worker;
+        let worker = self.state.workers().get(id)?;
+        self.sessions.contains_key(id).then_some(&*worker.address)
     }
 
     /// Returns the unit's findings, or `None` if its worker has not reported on its current assignment.

@@ -42,7 +42,7 @@ mod upgrade;
 mod verifications;
 
 pub use args::{NodeArgs, ResolvedSettings, SettingsError};
-pub use config::{Config, ConfigError, Group, MemberError, MembersFileError, Storage};
+pub use config::{Backup, Config, ConfigError, Group, MemberError, MembersFileError, Storage};
 pub use control_plane::{ControlPlane, RunError, Running};
 pub use embedding::Embedding;
 pub use guard::{check_access_file, hash_password, hash_token, new_token};

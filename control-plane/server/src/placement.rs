@@ -1,6 +1,8 @@
 //! The placement settings, and the measured loads that the leader keeps in memory for the planner.
 
 mod autoscaling;
+mod gate;
+mod preparation;
 mod sampler;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,6 +13,8 @@ use towpath_state::{Change, ClusterState, LiveWorkers, Loads, Pace, Policy, Tole
 use towpath_telemetry::metrics::{Kind, Samples, length};
 use towpath_types::{UnitId, WorkerId};
 
+pub(crate) use self::gate::{MoveGate, Rebalance, is_starting};
+pub(crate) use self::preparation::Preparation;
 pub(crate) use self::sampler::Sampler;
 
 /// What is evened out among the workers.
@@ -56,6 +60,8 @@ struct Inputs {
     pace: Pace,
     /// Set when the next plan may move tasks because of their load.
     due: Option<Tolerance>,
+    /// The tolerance of a check whose moves are delayed.
+    delayed: Option<Tolerance>,
     /// The state's count of pin changes at the last plan.
     pin_changes: u64,
     /// The moves that this node has planned as the leader.
@@ -78,18 +84,29 @@ impl Placement {
         inputs.due.is_some() || inputs.pin_changes != state.pin_changes()
     }
 
-    pub(crate) fn plan(&self, state: &ClusterState, live: &LiveWorkers) -> Vec<Change> {
+    /// Plans the next changes. `filter` removes the moves that must wait, and returns whether there were any.
+    pub(crate) fn plan(
+        &self,
+        state: &ClusterState,
+        live: &LiveWorkers,
+        filter: impl FnOnce(&mut Vec<Change>, Rebalance) -> bool,
+    ) -> Vec<Change> {
         let mut inputs = self.lock();
         inputs.pin_changes = state.pin_changes();
-        let tolerance = inputs.due.take();
-        let changes = plan_with(
+        let tolerance = inputs.due.take().or(inputs.delayed.take());
+        let mut changes = plan_with(
             state,
             live,
             self.policy(&inputs.loads, self.settings.balance, tolerance),
         );
+
+        let rebalance = tolerance.map_or(Rebalance::ByCount, |_| Rebalance::ByLoad);
+        let is_delayed = filter(&mut changes, rebalance);
         let moves = revocations(&changes).count();
         inputs.moves += moves;
-        if tolerance.is_some() {
+        if is_delayed && moves == 0 {
+            inputs.delayed = tolerance;
+        } else if tolerance.is_some() {
             inputs.pace.checked(moves);
         }
         changes
@@ -137,7 +154,7 @@ impl Placement {
     /// Discards the measurements of a node that is not the leader.
     fn forget(&self) {
         let mut inputs = self.lock();
-        (inputs.loads, inputs.pace, inputs.due) = Default::default();
+        (inputs.loads, inputs.pace, inputs.due, inputs.delayed) = Default::default();
     }
 
     pub(crate) fn write_metrics(&self, out: &mut dyn Samples, loads: Vec<(WorkerId, f64)>) {

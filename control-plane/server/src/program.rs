@@ -2,6 +2,7 @@
 //! signal arrives.
 
 use std::error::Error;
+use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::args::{Args, ResolvedSettings};
 use crate::config::Storage;
 use crate::control_plane::ControlPlane;
 use crate::startup::StartError;
-use crate::storage::export_backup;
+use crate::storage::{export_backup, list_backup};
 
 /// `EX_USAGE` of sysexits.h.
 const BAD_CONFIGURATION: u8 = 64;
@@ -41,6 +42,10 @@ pub fn run() -> ExitCode {
             };
         }
     };
+
+    if let Some(file) = &args.list_backup {
+        return list(file);
+    }
 
     let (chosen, filter) = match prepare(args) {
         Ok(ready) => ready,
@@ -119,6 +124,18 @@ fn program(storage: &Storage) -> Program {
         version: env!("CARGO_PKG_VERSION"),
         instance,
     }
+}
+
+fn list(file: &Path) -> ExitCode {
+    let print =
+        || -> Result<(), Box<dyn Error>> { Ok(writeln!(std::io::stdout(), "{}", list_backup(file)?)?) };
+    let Err(error) = print() else {
+        return ExitCode::SUCCESS;
+    };
+
+    init_subscriber(EnvFilter::new("error"), log_layer(LogFormat::Text));
+    tracing::error!(error = %Chain(&*error), "the backup cannot be listed");
+    ExitCode::FAILURE
 }
 
 fn export(data_dir: &Path, file: &Path) -> Result<(), Box<dyn Error>> {

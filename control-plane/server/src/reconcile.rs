@@ -17,6 +17,7 @@ use towpath_state::{ApplyError, Change, ClusterState, CrashTimers, LiveWorkers, 
 use towpath_types::{Chain, Protocol, Revision, WorkerId};
 
 use crate::clock::{automatic_origin, sleep_until};
+use crate::placement::{MoveGate, Preparation};
 use crate::sessions::Directory;
 use crate::upgrade;
 
@@ -42,6 +43,7 @@ pub(crate) struct Reconciler {
     is_leader: bool,
     /// The inputs of the last plan. Most changes, especially offset commits, do not affect them.
     planned: Option<(Revision, LiveWorkers)>,
+    gate: MoveGate,
     crash_timers: CrashTimers,
     crash_timers_advanced: Instant,
 }
@@ -57,6 +59,7 @@ impl Reconciler {
             own_term: None,
             is_leader: false,
             planned: None,
+            gate: MoveGate::default(),
             crash_timers: CrashTimers::default(),
             crash_timers_advanced: Instant::now(),
         };
@@ -86,7 +89,7 @@ impl Reconciler {
         }
     }
 
-    /// Waits for a change or a lease expiry. Returns false when the store is closed.
+    /// Waits for a change, a lease expiry or a prepared destination. Returns false when the store is closed.
     async fn something_changed(&mut self) -> bool {
         let due = self
             .store
@@ -98,6 +101,10 @@ impl Reconciler {
             changed = self.sessions.changed() => changed.is_ok(),
             changed = self.metrics.changed() => changed.is_ok(),
             () = sleep_until(due) => true,
+            () = self.gate.prepared() => {
+                self.planned = None;
+                true
+            }
         }
     }
 
@@ -240,10 +247,15 @@ impl Reconciler {
                 .as_ref()
                 .is_some_and(|(before, workers)| *before == layout && *workers == live);
             let placement = &self.directory.placement;
-            let planned = if is_same && !placement.needs_plan(state) {
+            let planned = if is_same && !placement.needs_plan(state) && !self.gate.needs_plan() {
                 Vec::new()
             } else {
-                placement.plan(state, &live)
+                let prepare = |name: &_, to: &_| {
+                    Preparation::new(state, &self.directory, name, to).map(Preparation::run)
+                };
+                placement.plan(state, &live, |changes, rebalance| {
+                    self.gate.filter(state, changes, rebalance, prepare)
+                })
             };
             ((layout, live), planned)
         });

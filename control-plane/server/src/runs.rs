@@ -26,7 +26,7 @@ pub(crate) use self::decide::{Decision, Progress, handled_until, next_run_ms, ne
 pub(crate) use self::follow::ask_instance_worker;
 pub(crate) use self::metrics::write_metrics;
 pub(crate) use self::saved_offsets::{assigned_run, usable_copy};
-pub(crate) use self::target::{Repetition, TargetChange};
+pub(crate) use self::target::{Repetition, TargetChange, has_schedule, stop_until_resumed};
 use crate::clock::{automatic_origin, now_ms};
 use crate::sessions::Directory;
 

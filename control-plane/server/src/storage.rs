@@ -3,6 +3,7 @@
 
 mod exporting;
 mod joining;
+mod listing;
 mod restoring;
 
 use std::net::SocketAddr;
@@ -18,11 +19,12 @@ use towpath_transport::Dialer;
 use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
 use self::restoring::Restore;
-use crate::config::{Group, Storage};
+use crate::config::{Backup, Group, Storage};
 use crate::startup::{RestoreError, StartError, address_of, listen};
 
 pub(crate) use exporting::export_backup;
 pub(crate) use joining::Joining;
+pub(crate) use listing::list_backup;
 
 #[derive(Debug)]
 pub(crate) struct Opened {
@@ -72,7 +74,7 @@ pub(crate) async fn open(
         logins,
         ..RaftConfig::new(node, member, data_dir)
     };
-    let (store, joining) = open_disk(config, group, restore.as_deref()).await?;
+    let (store, joining) = open_disk(config, group, restore.as_ref()).await?;
 
     let peers = Peers {
         listener,
@@ -102,7 +104,7 @@ fn member(advertised_host: Option<&str>, peer: SocketAddr, grpc: SocketAddr) -> 
 async fn open_disk(
     mut config: RaftConfig,
     group: &Group,
-    backup: Option<&Path>,
+    backup: Option<&Backup>,
 ) -> Result<(Arc<RaftStore>, Option<Joining>), StartError> {
     let node = config.node;
     if let Group::Members(members) | Group::Managed { members, .. } = group {

@@ -37,18 +37,29 @@ export async function send(method, url, body, as = login) {
     cache: "no-store",
     signal: isRead ? AbortSignal.timeout(READ_TIMEOUT_MS) : null,
   }).catch((cause) => {
-    throw new Error(`The control plane does not answer.${isRead ? "" : " It may have received the request."}`, {
-      cause,
-    });
+    const message = `The control plane does not answer.${isRead ? "" : " It may have received the request."}`;
+    throw Object.assign(new Error(message, { cause }), { isUnanswered: true });
   });
   const text = await response.text();
   if (isRead) quietUntil = performance.now() + backlogMs() + text.length / BYTES_PER_MS;
   if (response.ok) return text;
-  const isJson = response.headers.get("Content-Type")?.includes("json");
-  const message = (isJson && JSON.parse(text).message) || `The server answered with status ${response.status}.`;
+  const message = errorMessage(response, text);
   if (response.status === 401) dispatchEvent(new CustomEvent("unauthorized", { detail: message }));
   throw Object.assign(new Error(message), { status: response.status });
 }
+
+function errorMessage({ headers, status }, text) {
+  // The body has Kafka Connect's message, which lists every plugin.
+  const fix = headers.get("towpath-error-fix");
+  if (fix && headers.get("towpath-error-code") === "unknown-class") {
+    return `No worker has this connector class. ${decodeURIComponent(fix)}`;
+  }
+  const isJson = headers.get("Content-Type")?.includes("json");
+  return (isJson && JSON.parse(text).message) || `The server answered with status ${status}.`;
+}
+
+/** Whether the same request may succeed later. */
+export const isTransient = (error) => error.isUnanswered || error.status >= 502;
 
 export const get = async (url) => JSON.parse(await send("GET", url));
 

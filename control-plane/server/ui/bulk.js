@@ -82,10 +82,16 @@ async function sendAll({ method, route }, names, onProgress) {
   return failures;
 }
 
+/**
+ * The selected names outlive the view, so that they are still selected after a visit to a connector.
+ * @type {Set<string>}
+ */
+let selectedNames = new Set();
+
+export const clearSelection = () => selectedNames.clear();
+
 /** The selected connectors. A selection survives changes of the filter, so that several searches can add to it. */
 export class Selection {
-  /** @type {Set<string>} */
-  #names = new Set();
   /** @type {string[]} The connectors that match the filter, including those on later pages. */
   #matching = [];
   /** @type {string | null} */
@@ -108,7 +114,8 @@ export class Selection {
    * @param {Connector[]} matching
    */
   update(all, matching) {
-    this.#names = new Set(all.map(({ name }) => name).filter((name) => this.#names.has(name)));
+    const selectable = this.#actions.length ? all.map(({ name }) => name) : [];
+    selectedNames = new Set(selectable.filter((name) => selectedNames.has(name)));
     this.#matching = matching.map(({ name }) => name);
   }
 
@@ -119,10 +126,10 @@ export class Selection {
   checkbox(name) {
     if (!this.#actions.length) return null;
     const names = name == null ? this.#matching : [name];
-    const count = names.filter((one) => this.#names.has(one)).length;
+    const count = names.filter((one) => selectedNames.has(one)).length;
     const isFull = count > 0 && count === names.length;
     const onchange = () => {
-      for (const one of names) this.#names[isFull ? "delete" : "add"](one);
+      for (const one of names) selectedNames[isFull ? "delete" : "add"](one);
       this.#redraw();
     };
     const label = name == null ? "Select all matching connectors" : `Select ${name}`;
@@ -147,15 +154,15 @@ export class Selection {
   /** The selected connectors that do not match the filter. */
   #hidden() {
     const matching = new Set(this.#matching);
-    return [...this.#names].filter((name) => !matching.has(name));
+    return [...selectedNames].filter((name) => !matching.has(name));
   }
 
   toolbar() {
-    if (!this.#names.size) return null;
+    if (!selectedNames.size) return null;
     const hidden = this.#hidden().length;
-    const summary = [h("strong", `${this.#names.size} selected`), hidden > 0 && `, ${hidden} hidden by the filter`];
+    const summary = [h("strong", `${selectedNames.size} selected`), hidden > 0 && `, ${hidden} hidden by the filter`];
     const clear = () => {
-      this.#names.clear();
+      selectedNames.clear();
       this.#redraw();
     };
     /** @param {BulkAction} bulkAction */
@@ -175,7 +182,7 @@ export class Selection {
 
   /** @param {BulkAction} bulkAction */
   async #run(bulkAction) {
-    const names = [...this.#names];
+    const names = [...selectedNames];
     if (this.#progress || !(await confirmAction(bulkAction, names, this.#hidden()))) return;
     /** @param {number | null} done */
     const showProgress = (done) => {
@@ -185,7 +192,7 @@ export class Selection {
     };
     showProgress(0);
     const failures = await sendAll(bulkAction, names, showProgress);
-    if (failures.size) this.#names = new Set(failures.keys());
+    if (failures.size) selectedNames = new Set(failures.keys());
     showProgress(null);
     const count = plural(names.length, "connector");
     if (!failures.size) return announce(`Asked the cluster to ${bulkAction.verb} ${count}.`);

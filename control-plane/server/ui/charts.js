@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { withHistory } from "./load-history.js";
-import { number } from "./widgets.js";
+import { RATE_PERIOD, number } from "./widgets.js";
 
 const KEPT_MS = 10 * 60_000;
 const MIN_SPAN_MS = 30_000;
@@ -81,7 +81,7 @@ export function copyCharts(key, rateField) {
   const chart = chartMaker(key);
   return h(
     "div.charts",
-    chart(key === CLUSTER ? "Ordered copies" : "Copied", rateField, "rows/s"),
+    chart(key === CLUSTER ? "Ordered copies" : "Copied", rateField, `rows/s, ${RATE_PERIOD}`),
     chart(key === CLUSTER ? "Highest pipeline lag" : "Lag", "lagSeconds", "seconds"),
   );
 }
@@ -90,8 +90,8 @@ export function charts(key, hasLag = true) {
   const chart = chartMaker(key);
   return h(
     "div.charts",
-    key === CLUSTER && chart("Sources", "sourceRate", "records/s"),
-    chart(key === CLUSTER ? "Sinks" : "Delivered", "rate", "records/s"),
+    key === CLUSTER && chart("Sources", "sourceRate", `records/s, ${RATE_PERIOD}`),
+    chart(key === CLUSTER ? "Sinks" : "Delivered", "rate", `records/s, ${RATE_PERIOD}`),
     hasLag && chart("Sink lag", "lag", "records"),
     chart("Errors", "errorRate", "records/s"),
   );

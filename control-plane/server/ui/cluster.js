@@ -11,7 +11,7 @@ import { VERDICTS, healthCell, verdictRank } from "./health.js";
 import { fetchHistory } from "./load-history.js";
 import { WORST_FIRST, parseSearch, readOverview, readPipelines, stateOf, withCopyFigures } from "./overview.js";
 import { size } from "./tasks.js";
-import { badge, button, card, empty, heading, number, table, words } from "./widgets.js";
+import { badge, button, card, empty, heading, number, rateTitle, table, words } from "./widgets.js";
 
 const PAGE_ROWS = 25;
 
@@ -46,7 +46,7 @@ const connectorColumns = (selection, search) => [
     cell: ({ tasks }) => `${tasks.RUNNING ?? 0} of ${sum(Object.values(tasks), Number) ?? 0}`,
   },
   {
-    title: "Records/s",
+    title: rateTitle("Records/s"),
     style: "number",
     cell: ({ name, rate, isOrdered, rowRate }) =>
       isOrdered ? copyTrend(name, "rowRate", rowRate, "rows/s") : trend(name, "rate", rate),
@@ -196,7 +196,8 @@ export function clusterView(root, { signal, may }) {
     );
   });
   if (!may("cluster.read")) return;
-  root.append(h("div.halves", card("Workers", workers), card("Latest events", events)));
+  const allEvents = h("p", h("a", { href: "#/events" }, "All events"));
+  root.append(h("div.halves", card("Workers", workers), card("Latest events", events, allEvents)));
   poll(signal, async () => render(events, eventList((await get("events?tail=6")).events, { withNames: true })));
   const health = h("p.card.bad", { role: "alert" });
   top.before(health);

@@ -67,5 +67,5 @@ export async function configurationTab(root, { signal, name, may, lacksKafka }) 
     return true;
   };
   const guide = new Guide(await loadCatalog().catch(() => []), false);
-  root.append(editor({ config, guide, verb: "Save", save, signal }));
+  root.append(editor({ config, guide, verb: "Save", load: () => get(url), save, signal }));
 }

@@ -12,8 +12,10 @@ import { historyTab } from "./history.js";
 import { lettersTab } from "./letters.js";
 import { throttledCount } from "./limits.js";
 import { logTab } from "./log.js";
+import { nameControls } from "./messages.js";
 import { offsetsTab } from "./offsets.js";
 import { connectorsOf, readPipelines, stateOfLoad } from "./overview.js";
+import { watchPermissions } from "./permissions.js";
 import { pipelineLink } from "./pipelines.js";
 import { recordsTab } from "./record-list.js";
 import { runsTab } from "./runs.js";
@@ -69,9 +71,30 @@ function buttons({ name, state, tasks }, may, backfills) {
   ];
 }
 
-export async function connectorView(root, { signal, name, lacksKafka }, tabId = "tasks") {
-  const { actions } = await get(`permissions?connector=${encodeURIComponent(name)}`);
+function controlLabels(name, may) {
+  const log = may("connector.logs") && "the Log tab";
+  const reset = may("offsets.alter") && "Offsets › Reset";
+  return {
+    [`kcctl restart connector ${name}`]: may("connector.restart") && "Restart",
+    [`kcctl restart connector ${name} --tasks failed`]: may("connector.restart") && "Restart failed",
+    [`kcctl resume connector ${name}`]: may("connector.resume") && "Resume",
+    [`kcctl stop connector ${name}`]: may("connector.stop") && "Stop",
+    [`kcctl describe connector ${name}`]: "the Errors tab",
+    [`kcctl logs ${name}`]: log,
+    "kcctl logs": log,
+    [`kcctl delete offsets ${name}`]: reset,
+    [`kcctl reset offsets ${name}`]: reset,
+    "kcctl reset offsets": reset,
+    "kcctl patch offsets": may("offsets.alter") && "Offsets › Alter",
+  };
+}
+
+export async function connectorView(root, { signal, name, hasLogin, lacksKafka }, tabId = "tasks") {
+  const permissions = `permissions?connector=${encodeURIComponent(name)}`;
+  const { actions } = await get(permissions);
+  if (hasLogin) watchPermissions(signal, permissions, actions);
   const may = (wanted) => actions.includes(wanted);
+  nameControls(signal, controlLabels(name, may));
   const tabs = TABS.filter(({ needsKafka }) => !(needsKafka && lacksKafka));
   const tab = tabs.find(({ id }) => id === tabId);
   if (!tab) throw new Error("There is no such page.");

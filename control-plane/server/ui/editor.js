@@ -1,15 +1,17 @@
 // Edits a configuration as a form or as JSON, and has a worker validate it while the user types.
 
-import { parseExactly, path, send } from "./api.js";
+import { isTransient, parseExactly, path, send } from "./api.js";
 import { h, render } from "./dom.js";
-import { action } from "./feedback.js";
+import { POLL_MS, action, poll } from "./feedback.js";
 import { field, fieldId, isSecret } from "./fields.js";
 import { groupKeys, moreKeys } from "./groups.js";
+import { withCode } from "./messages.js";
 import { Preview } from "./preview.js";
 import { tablePicker } from "./table-picker.js";
 import { button, card, warningLine } from "./widgets.js";
 
 const TYPING_PAUSE_MS = 500;
+const HIDDEN = "[hidden]";
 const ADDRESS = /url|uri\b|host|server|endpoint|user/i;
 
 export const changedKeys = (one, other) => Object.keys({ ...one, ...other }).filter((key) => one[key] !== other[key]);
@@ -47,6 +49,10 @@ class Editor {
   jsonProblem = null;
   search = "";
   isValidating = false;
+  /** The keys that someone else has changed since the form was opened or saved. */
+  changedByOthers = new Set();
+  /** Counts the starts and ends of saves, so that it is odd during one. */
+  saveSteps = 0;
 
   constructor(options) {
     this.options = options;
@@ -61,6 +67,40 @@ class Editor {
     // Deferred, because a redraw that removes the focused element also causes this event.
     this.root.addEventListener("focusout", () => queueMicrotask(() => document.hasFocus() && this.validate()));
     this.validate();
+    if (options.load) poll(options.signal, () => this.reload());
+  }
+
+  /** Takes over the stored values of the keys that the user has not edited. */
+  async reload() {
+    const { saveSteps } = this;
+    const stored = await this.options.load();
+    // A response that overlaps a save may be outdated, and half-typed JSON cannot be merged.
+    if (saveSteps % 2 || saveSteps !== this.saveSteps || this.jsonProblem) return;
+    const changed = changedKeys(this.saved, stored);
+    if (!changed.length) return;
+
+    const edited = new Set(changedKeys(this.saved, this.config));
+    const taken = changed.filter((key) => !edited.has(key));
+    const config = { ...this.config };
+    for (const key of taken) {
+      if (key in stored) {
+        config[key] = stored[key];
+        this.keys.add(key);
+      } else delete config[key];
+    }
+    // The server masks a secret that was just saved, and omits a null.
+    const isOwn = (key) => stored[key] === HIDDEN || (this.saved[key] === null && !(key in stored));
+    for (const key of changed.filter((key) => !isOwn(key))) this.changedByOthers.add(key);
+    this.saved = stored;
+    this.config = config;
+    if (this.json !== null) this.json = JSON.stringify(config, null, 2);
+    this.draw();
+
+    // A control that the user has typed in ignores the rendered value.
+    const controls = taken.map((key) => [document.getElementById(fieldId(key)), config[key] ?? ""]);
+    controls.push([this.root.querySelector("[aria-label='Configuration as JSON']"), this.json]);
+    for (const [control, text] of controls) if (control) control.value = text;
+    if (!this.isHeld) this.validate();
   }
 
   edit(config) {
@@ -110,7 +150,11 @@ class Editor {
     this.isValidating = true;
     try {
       const url = path`connector-plugins/${plugin}/config/validate?warnings=true`;
-      const { configs, warnings = [] } = JSON.parse(await send("PUT", url, config));
+      const [answer, nameError] = await Promise.all([send("PUT", url, config), this.guide.checkName(config.name)]);
+      const { configs, warnings = [] } = JSON.parse(answer);
+      // The server validates a name in the same way for a new connector and for an update.
+      const name = configs.find(({ value }) => value?.name === "name")?.value;
+      if (nameError) name?.errors.push(nameError);
       this.warnings = warnings.filter(({ kind }) => kind !== "WORKER");
       const described = [...this.results.keys()];
       this.results = new Map(configs.map((result) => [(result.definition ?? result.value).name, result]));
@@ -120,11 +164,20 @@ class Editor {
       this.problem = null;
     } catch (error) {
       this.problem = error.message;
+      if (isTransient(error)) setTimeout(() => this.retry(config), POLL_MS);
     }
     [this.isValidating, this.validated] = [false, config];
     for (const [key] of this.errors()) if (this.guide.needsField(key)) this.keys.add(key);
     if (this.isHeld) this.draw();
     else this.validate();
+  }
+
+  /** Validates again after an outage, unless the user has edited the configuration meanwhile. */
+  retry(config) {
+    if (config !== this.config || this.isHeld) return;
+    // A copy differs from `validated`, and so counts as not validated.
+    this.config = { ...config };
+    this.validate();
   }
 
   dropUnsetKeys(kept = []) {
@@ -152,7 +205,15 @@ class Editor {
     this.guide.showsAllErrors = true;
     this.draw();
     const isPassword = (key) => isSecret(key, this.results.get(key)?.definition);
-    if (await this.options.save(config, this.saved, isPassword)) this.saved = config;
+    this.saveSteps += 1;
+    try {
+      if (await this.options.save(config, this.saved, isPassword)) {
+        this.saved = config;
+        this.changedByOthers.clear();
+      }
+    } finally {
+      this.saveSteps += 1;
+    }
     this.draw();
   }
 
@@ -161,7 +222,7 @@ class Editor {
     if (!this.config["connector.class"]) return "Enter connector.class, or paste a configuration as JSON.";
     if (this.guide.isPristine && !this.problem) return "Fill in the essentials. They are checked as you type.";
     if (this.config !== this.validated) return this.isHeld ? "Checked when you leave the field." : "Checking…";
-    if (this.problem) return h("span.bad", this.problem);
+    if (this.problem) return h("span.bad", withCode(this.problem));
     const keys = new Set(this.errors().map(([key]) => key));
     const warned = new Set(this.warnings.map(({ key }) => key));
     if (!keys.size && warned.size) return h("span.warn", `No errors, but check ${[...warned].join(", ")}.`);
@@ -171,9 +232,22 @@ class Editor {
     return [h("span.good", "The configuration is valid."), unfilled.length > 0 && ` Not set: ${unfilled.join(", ")}.`];
   }
 
+  concurrentChanges() {
+    const keys = [...this.changedByOthers];
+    const overwritten = keys.filter((key) => this.config[key] !== this.saved[key]);
+    const shown = keys.filter((key) => !overwritten.includes(key));
+    return h(
+      "div",
+      { role: "status", "data-key": "concurrent", hidden: !keys.length },
+      shown.length > 0 && h("p.card.warn", `Someone else has changed ${shown.join(", ")}. The form shows the new values.`),
+      overwritten.length > 0 &&
+        h("p.card.warn", `Someone else has changed ${overwritten.join(", ")}. Saving overwrites that with your edit.`),
+    );
+  }
+
   nextStep() {
     const [[key, error]] = this.errors();
-    return h("span.muted", "Next: ", h("code", key), `. ${error}`);
+    return h("span.muted", "Next: ", h("code", key), ". ", withCode(error));
   }
 
   form() {
@@ -232,7 +306,7 @@ class Editor {
       ),
       this.errors()
         .filter(([key]) => this.guide.showsErrors(key))
-        .map(([key, error]) => h("p.bad", h("code", key), `: ${error}`)),
+        .map(([key, error]) => h("p.bad", h("code", key), ": ", withCode(error))),
       this.warnings.map(warningLine),
     );
   }
@@ -242,6 +316,7 @@ class Editor {
     this.root.toggleAttribute("data-unsaved", disabled || changedKeys(this.saved, this.config).length > 0);
     render(
       this.root,
+      this.concurrentChanges(),
       isForm ? this.form() : this.text(),
       this.preview.view(this.config),
       h(
@@ -262,7 +337,7 @@ class Editor {
 }
 
 /**
- * Options: `config`, `verb`, `signal`, `guide`, `startsAsJson`, and `save(edited, saved, isPassword)`, which resolves
- * to `false` if the user cancels.
+ * Options: `config`, `verb`, `signal`, `guide`, `startsAsJson`; `load()`, which resolves to the stored configuration
+ * of an existing connector; and `save(edited, saved, isPassword)`, which resolves to `false` if the user cancels.
  */
 export const editor = (options) => new Editor(options).root;

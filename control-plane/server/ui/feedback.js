@@ -2,8 +2,9 @@
 
 import { backlogMs } from "./api.js";
 import { h, render } from "./dom.js";
+import { withCode } from "./messages.js";
 
-const POLL_MS = 2000;
+export const POLL_MS = 2000;
 const NOTICE_MS = 5000;
 
 const outages = new Map();
@@ -22,7 +23,7 @@ export function ask(title, text, verb) {
     "dialog",
     { role: "alertdialog", "aria-label": title, "aria-describedby": "question" },
     h("h2", title),
-    h("p.lines", { id: "question" }, text),
+    h("p.lines", { id: "question" }, withCode(text)),
     h(
       "div.bar",
       h("button", { onclick: () => dialog.close() }, verb ? "Cancel" : "Close"),
@@ -32,11 +33,16 @@ export function ask(title, text, verb) {
   return showDialog(dialog);
 }
 
+/** Resolves to whether the dialog was closed with "yes". Leaving the view, as with the Back button, cancels it. */
 export function showDialog(dialog) {
+  const view = location.hash;
+  const leave = () => location.hash !== view && dialog.close();
+  addEventListener("hashchange", leave);
   document.body.append(dialog);
   dialog.showModal();
   return new Promise((resolve) => {
     dialog.onclose = () => {
+      removeEventListener("hashchange", leave);
       dialog.remove();
       resolve(dialog.returnValue === "yes");
     };
@@ -68,29 +74,33 @@ function reportOutage(source, message) {
   const messages = [...new Set(outages.values())];
   render(
     document.getElementById("outage"),
-    messages.map((text) => h("p", h("strong", "Not up to date. "), text)),
+    messages.map((text) => h("p", h("strong", "Not up to date. "), withCode(text))),
   );
 }
 
 function pause(ms) {
   return new Promise((resolve) => {
-    const wake = (event) => {
+    const wake = () => {
       clearTimeout(timer);
       removeEventListener("refresh", wake);
-      resolve(Boolean(event));
+      resolve();
     };
     const timer = setTimeout(wake, ms);
     addEventListener("refresh", wake);
   });
 }
 
-/** Calls `load` now, and then until `signal` aborts. A hidden tab does not poll. */
-export async function poll(signal, load) {
+/** Calls `load` now, and then until `signal` aborts. A hidden tab does not poll, except to retry a failed load. */
+export async function poll(signal, load, intervalMs = POLL_MS) {
   signal.addEventListener("abort", () => reportOutage(load));
   let isDue = true;
+  // A refresh during a load needs another load, because the first may have read the old state.
+  addEventListener("refresh", () => (isDue = true), { signal });
   while (!signal.aborted) {
     const isWatched = !document.hidden && document.getElementById("live").checked;
-    if ((isDue || isWatched) && !document.getElementById("login")) {
+    const isWanted = isDue || isWatched || outages.has(load);
+    isDue = false;
+    if (isWanted && !document.getElementById("login")) {
       try {
         await load();
         reportOutage(load);
@@ -98,6 +108,6 @@ export async function poll(signal, load) {
         if (!signal.aborted) reportOutage(load, error.message);
       }
     }
-    isDue = await pause(Math.max(POLL_MS, backlogMs()));
+    if (!isDue) await pause(Math.max(intervalMs, backlogMs()));
   }
 }

@@ -1,6 +1,7 @@
 // The keys of a configuration, each with its plugin's documentation.
 
 import { h } from "./dom.js";
+import { withCode } from "./messages.js";
 import { SECRET } from "./secrets.js";
 import { button } from "./widgets.js";
 
@@ -79,8 +80,10 @@ export function field(key, { text, results, isValidated, warnings, guide, placeh
     h(
       "div",
       { id: `about-${id}` },
-      isInvalid && errors.map((error) => h("p.bad", error)),
-      warnings.filter((warning) => warning.key === key).map(({ message }) => h("p.warn", message)),
+      isInvalid && errors.map((error) => h("p.bad", withCode(error))),
+      // The server's warning about a name repeats the form's error.
+      !(key === "name" && isInvalid) &&
+        warnings.filter((warning) => warning.key === key).map(({ message }) => h("p.warn", withCode(message))),
       h("small.muted", documentation(definition)),
     ),
   );

@@ -1,7 +1,8 @@
 // A modal form for one small change. It stays open, with the user's input, if the server rejects the change.
 
 import { h } from "./dom.js";
-import { ask } from "./feedback.js";
+import { ask, showDialog } from "./feedback.js";
+import { withCode } from "./messages.js";
 import { button } from "./widgets.js";
 
 /**
@@ -33,11 +34,12 @@ export function formDialog(title, content, verb, submit, tone = "primary") {
       await submit();
       dialog.close();
     } catch (error) {
-      problem.textContent = error instanceof Error ? error.message : String(error);
+      const message = error instanceof Error ? error.message : String(error);
+      problem.replaceChildren(...withCode(message));
       // A modal dialog would cover the login form.
       if (statusOf(error) === 401) dialog.close();
       // Closing the form does not cancel its request.
-      else if (!dialog.open) ask("That did not work", problem.textContent);
+      else if (!dialog.open) ask("That did not work", message);
     }
     isSubmitting = false;
     submitButton.ariaDisabled = null;
@@ -54,12 +56,5 @@ export function formDialog(title, content, verb, submit, tone = "primary") {
     { "aria-label": title },
     h("form.stack", { onsubmit }, h("h2", title), content, problem, buttons),
   );
-  const leave = () => dialog.close();
-  addEventListener("hashchange", leave);
-  document.body.append(dialog);
-  dialog.showModal();
-  dialog.onclose = () => {
-    removeEventListener("hashchange", leave);
-    dialog.remove();
-  };
+  showDialog(dialog);
 }

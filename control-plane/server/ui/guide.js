@@ -43,6 +43,18 @@ export class Guide {
     this.topics = [...new Set(connectors.flatMap(({ details }) => details?.topics ?? []))].sort();
   }
 
+  /**
+   * Resolves to the reason why a connector with this name cannot be created, if there is one.
+   * @param {string | null | undefined} name
+   */
+  async checkName(name) {
+    if (!this.isNew || !name) return null;
+    if (name !== name.trim()) return "The name must not start or end with a space.";
+    /** @type {string[]} */
+    const names = await get("connectors");
+    return names.includes(name) ? "A connector with this name exists. Choose another name." : null;
+  }
+
   /** Whether the form still holds only its example. */
   get isPristine() {
     return !this.showsAllErrors && this.touched.size === 0;

@@ -2,6 +2,7 @@
 
 import { get, path } from "./api.js";
 import { h } from "./dom.js";
+import { withCode } from "./messages.js";
 import { time, words } from "./widgets.js";
 
 /**
@@ -41,21 +42,6 @@ export const verdictLabel = ({ verdict, is_partial }) => [
   levelLabel(verdict),
   is_partial && h("small.muted", { title: "A worker has not reported yet, so reasons may be missing." }, " (partial)"),
 ];
-
-/** A part in backticks. An SQL statement can contain further ones, which quote MySQL's identifiers. */
-const CODE = /`([A-Z]+ (?:[^`]|(?<=[ .,@(])`[^`]+`)+|[^`]+)`/;
-const SQL_VERB = /\b(ALTER|ANALYZE|CREATE|DELETE|DROP|GRANT|INSERT|OPTIMIZE|RENAME|REVOKE|SELECT|TRUNCATE|UPDATE) /;
-
-/**
- * Shows the parts in backticks as code. The text stays as it is if one of those backticks could belong to SQL.
- * @param {string} text
- */
-export function withCode(text) {
-  const parts = text.split(CODE);
-  const prose = parts.filter((_, index) => index % 2 === 0).join("");
-  if (SQL_VERB.test(prose) || prose.includes("`") || /``./.test(text)) return [text];
-  return parts.map((part, index) => (index % 2 ? h("code", part) : part));
-}
 
 /** @param {Reason} reason */
 const messageOf = ({ key, message }) => (key && !message.includes(`\`${key}`) ? `\`${key}\`: ${message}` : message);

@@ -5,7 +5,7 @@ import { configChanges, configDiff } from "./diff.js";
 import { h, render } from "./dom.js";
 import { action, announce, poll } from "./feedback.js";
 import { formDialog, statusOf } from "./form-dialog.js";
-import { button, card, time } from "./widgets.js";
+import { button, card, plural, time } from "./widgets.js";
 
 /** @import { Config } from "./diff.js" */
 /** @import { May } from "./limits.js" */
@@ -87,12 +87,17 @@ async function rollBack(name, { revision, config }, isPassword) {
 }
 
 /**
- * @param {Revision} kept
- * @param {Revision | undefined} previous
+ * @param {Revision[]} revisions
+ * @param {number} index
  * @param {unknown} control The revision's button or badge.
  * @param {IsPassword} isPassword
  */
-function revisionItem(kept, previous, control, isPassword) {
+function revisionItem(revisions, index, control, isPassword) {
+  const kept = revisions[index];
+  const previous = revisions[index - 1];
+  // Revision numbers count all changes in the cluster, so they identify a configuration but do not show its place.
+  const age = revisions.length - 1 - index;
+  const title = h("strong", age ? `${plural(age, "change")} ago` : "Latest change");
   const by = kept.by?.user ?? kept.by?.address ?? kept.by?.client;
   const diff = configDiff(previous?.config ?? {}, kept.config, isPassword);
   return h(
@@ -101,7 +106,7 @@ function revisionItem(kept, previous, control, isPassword) {
     time(kept.time) ?? h("span.muted", "Time unknown"),
     h(
       "div",
-      h("div.bar", h("p.grow", h("strong", `Revision ${kept.revision}`), by && h("span.muted", ` by ${by}`)), control),
+      h("div.bar", h("p.grow", title, h("span.muted", by && ` by ${by}`, ` · cluster revision ${kept.revision}`)), control),
       previous ? diff : h("details", h("summary", "The oldest configuration that is kept"), diff),
     ),
   );
@@ -123,10 +128,11 @@ export function historyTab(root, { signal, name, may }) {
     const control = (kept) => {
       if (kept === revisions.at(-1)) return h("span.badge.good", "Current");
       const start = action(() => rollBack(name, kept, isPassword));
+      const label = `Roll back to revision ${kept.revision}`;
       // Above a revision's diff, a plain "Roll back" would read as undoing that diff.
-      return may("connector.configure") && button(`Roll back to revision ${kept.revision}`, start);
+      return may("connector.configure") && button("Roll back to this", start, { "aria-label": label });
     };
-    const items = revisions.map((kept, index) => revisionItem(kept, revisions[index - 1], control(kept), isPassword));
+    const items = revisions.map((kept, index) => revisionItem(revisions, index, control(kept), isPassword));
     render(
       root,
       card(

@@ -46,13 +46,14 @@ async function offsetStore(name) {
   const key = JSON.stringify(["towpath.offsets", location.pathname, (await get("./")).kafka_cluster_id, name]);
   const read = async () => parseExactly(await send("GET", url)).offsets;
   const versions = () => parseExactly(localStorage.getItem(key) ?? "[]");
-  const keep = (list) => localStorage.setItem(key, JSON.stringify(list.slice(0, KEPT_VERSIONS)));
+  const keep = (list) => localStorage.setItem(key, JSON.stringify(list));
   // `patchOf(current)` gives the body of the change, or nothing for a reset.
   const change = async (reason, patchOf) => {
     const [offsets, earlier] = [await read(), versions()];
     const patch = patchOf?.(offsets);
+    const saved = [{ at: new Date().toISOString(), reason, offsets }, ...earlier];
     try {
-      keep([{ at: new Date().toISOString(), reason, offsets }, ...earlier]);
+      keep(saved);
     } catch (cause) {
       throw new Error("Nothing was changed, because this browser cannot save the current offsets. Use kcctl.", {
         cause,
@@ -61,10 +62,13 @@ async function offsetStore(name) {
     try {
       announce(JSON.parse(await send(patch ? "PATCH" : "DELETE", url, patch)).message);
     } catch (error) {
-      // After any other error, the change may have been made.
-      if (error.status < 500) keep(earlier);
+      // A failed change may have been made in part. Without a response, it may even be made later.
+      const isUnchanged = (now) => JSON.stringify(now) === JSON.stringify(offsets);
+      if (error.status < 500 || (error.status && (await read().then(isUnchanged, () => false)))) keep(earlier);
       throw error;
     }
+    // Only a successful change evicts an earlier version.
+    keep(saved.slice(0, KEPT_VERSIONS));
   };
   const at = async (ms) => parseExactly(await send("GET", `${url}/at?time_ms=${ms}`)).offsets;
   /** The first and end offsets of each partition that a sink reads. */

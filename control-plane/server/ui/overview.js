@@ -34,6 +34,7 @@ export const WORST_FIRST = [
   "SKIPPING",
   "UNASSIGNED",
   "RESTARTING",
+  "STARTING",
   "WAITING",
   "THROTTLED",
   "RUNNING",
@@ -89,14 +90,23 @@ export function stateOf({ state, tasks, is_throttled, schedule }) {
   return schedule.next_run ? "SCHEDULED" : worst;
 }
 
+/** @typedef {{ state: string, is_starting?: boolean, is_waiting?: boolean, is_skipping?: boolean }} UnitLoad */
+
+/** @param {UnitLoad} unit */
+function shownState({ state, is_starting, is_waiting, is_skipping }) {
+  if (is_starting) return "STARTING";
+  if (is_waiting) return "WAITING";
+  return is_skipping ? "SKIPPING" : state;
+}
+
 /**
  * Returns the state that the list shows for a connector with this load, apart from the states of a schedule.
- * @param {{ state: string, tasks: { state: string, is_waiting: boolean, is_skipping: boolean }[] }} load
+ * @param {UnitLoad & { tasks: UnitLoad[] }} load
  * @param {boolean} is_throttled
  */
-export function stateOfLoad({ state, tasks }, is_throttled) {
-  const states = tasks.map((task) => (task.is_waiting ? "WAITING" : task.is_skipping ? "SKIPPING" : task.state));
-  return stateOf({ state, tasks: Object.fromEntries(states.map((shown) => [shown, 1])), is_throttled });
+export function stateOfLoad(load, is_throttled) {
+  const tasks = Object.fromEntries(load.tasks.map((task) => [shownState(task), 1]));
+  return stateOf({ state: shownState(load), tasks, is_throttled });
 }
 
 /** @param {Connector} connector */

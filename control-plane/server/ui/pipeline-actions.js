@@ -4,7 +4,7 @@ import { path, send } from "./api.js";
 import { h, render } from "./dom.js";
 import { action, announce, ask, showDialog } from "./feedback.js";
 import { formDialog } from "./form-dialog.js";
-import { withCode } from "./health.js";
+import { withCode } from "./messages.js";
 import { connectorsOf } from "./overview.js";
 import { planDetails } from "./pipeline-findings.js";
 import { escapeGlob, globsIn, widestPlan } from "./table-globs.js";
@@ -19,6 +19,8 @@ import { button, plural, words } from "./widgets.js";
 /** @typedef {Record<"kind" | "name" | "state" | "note", string>} Resource */
 
 const MAX_UNFOLDED_RESOURCES = 5;
+const FORCE_LABEL = "Delete the connectors even if something else cannot be removed";
+const ADOPT_LABEL = "Adopt and overwrite earlier copies";
 
 /** @param {Pipeline} pipeline */
 const tablesOf = ({ targets }) => [...new Set(targets.flatMap(({ tables }) => tables.map(({ name }) => name)))];
@@ -130,7 +132,7 @@ function changeTables({ name, ordered }, field, choices, explanation) {
     explanation,
     choices.length > 0 && list.root,
     h("label", "Globs, which also match future tables", globs),
-    ordered && field === "add_tables" && h("label.consent", adopt, "Adopt and overwrite earlier copies"),
+    ordered && field === "add_tables" && h("label.consent", adopt, ADOPT_LABEL),
     findings,
   ];
   formDialog(`${words(field)}: ${name}`, content, words(field), async () => {
@@ -212,9 +214,8 @@ async function remove({ name }, signal) {
   // With `force`, the dry run also succeeds while the source is unreachable.
   const { PLANNED = [], KEPT = [], FAILED = [] } = await request("dry_run=true&force=true");
   if (signal.aborted) return;
-  const label = "Delete the connectors even if something else cannot be removed";
-  const force = h("input", { type: "checkbox", "aria-label": label });
-  const consent = h("label.consent.warn", { hidden: !FAILED.length }, force, label);
+  const force = h("input", { type: "checkbox", "aria-label": FORCE_LABEL });
+  const consent = h("label.consent.warn", { hidden: !FAILED.length }, force, FORCE_LABEL);
   const content = [
     h("p", "The copied tables remain, but are no longer updated. This cannot be undone."),
     resourceList("Will be removed", PLANNED),
@@ -264,4 +265,29 @@ export function actionButtons(pipeline, allowed, signal) {
     ],
     offer("Delete…", "connector.delete", remove, "danger"),
   ];
+}
+
+/**
+ * Returns the labels of the buttons and options, by the flags and commands that they replace in messages.
+ * @param {Pipeline} pipeline
+ * @param {string[]} allowed
+ * @returns {Record<string, string | false>}
+ */
+export function controlLabels(pipeline, allowed) {
+  const { name, source } = pipeline;
+  /** @type {(needs: string, label: string, quoted: string[]) => [string, string | false][]} */
+  const control = (needs, label, quoted) => quoted.map((one) => [one, allowed.includes(needs) && label]);
+  const restarts = [...failingConnectors(pipeline)].map((one) => `kcctl restart connector ${one} --tasks failed`);
+  return Object.fromEntries([
+    ...control("connector.restart", "Restart", restarts),
+    ...control("connector.resume", "Resume", [`kcctl resume ${name}`]),
+    ...control("verification.start", "Verify…", ["kcctl verify", `kcctl verify ${name}`, `kcctl verify ${source}`]),
+    ...control("connector.resync", "Resync…", ["kcctl resync", `kcctl resync ${name}`, `kcctl resync ${source}`]),
+    ...control("connector.configure", "Add tables…", ["--add-tables"]),
+    ...control("connector.configure", "Remove tables…", ["--remove-tables"]),
+    ...control("connector.configure", "Switch to ordered…", [`kcctl patch pipeline ${name} --ordered`]),
+    ...control("connector.configure", ADOPT_LABEL, ["--adopt"]),
+    ...control("connector.delete", "Delete…", [`kcctl delete pipeline ${name}`]),
+    ...control("connector.delete", FORCE_LABEL, ["--force"]),
+  ]);
 }

@@ -4,7 +4,7 @@ import { get, path, send } from "./api.js";
 import { h, render } from "./dom.js";
 import { announce } from "./feedback.js";
 import { formDialog } from "./form-dialog.js";
-import { withCode } from "./health.js";
+import { nameControls, withCode } from "./messages.js";
 import { report } from "./pipeline-actions.js";
 import { isError, planDetails } from "./pipeline-findings.js";
 import { pipelineLink } from "./pipelines.js";
@@ -18,6 +18,19 @@ import { button, card, heading, plural } from "./widgets.js";
 const NOT_CHECKED = "A check tests both ends and changes nothing. Starting runs it too.";
 const FUTURE_LABEL = "Also copy future tables of the same schemas";
 const ADOPT_LABEL = "Adopt and overwrite the earlier copy";
+/** The fields by the options of `kcctl replicate`, which the server's findings name. */
+const FIELD_LABELS = {
+  "--from": "Source URL",
+  "--to": "Target URL",
+  "--ordered": "Format: Ordered",
+  "--topic-per-table": "Format: Topic per table",
+  "--tables": "Tables to copy",
+  "--exclude-tables": "Tables to exclude",
+  "--where": "Row conditions",
+  "--target-schema": "Target schemas",
+  "--embed": "Embedded rows",
+  "--adopt": ADOPT_LABEL,
+};
 const REFERENCE = /\$\{[^}]*\}/g;
 const SECRET_IN_URL = /\/\/[^:]*:.+@|(password|secret|token|-key)=[^&]/i;
 
@@ -134,15 +147,11 @@ class PipelineForm {
       card(
         "Source and target",
         field("Name", name, "Also the prefix of the pipeline's connectors and topics."),
-        field(
-          "Source URL",
-          source_url,
-          "`postgresql://`, `mysql://` or `mariadb://`, as in the option `--from` of `kcctl replicate`.",
-        ),
+        field("Source URL", source_url, "`postgresql://`, `mysql://` or `mariadb://`."),
         field(
           "Target URL",
           target_urls,
-          "An existing database, or `elasticsearch://` or `opensearch://HOST:9200/INDEX_PREFIX`, as in `--to`.",
+          "An existing database, or `elasticsearch://` or `opensearch://HOST:9200/INDEX_PREFIX`.",
         ),
         h("small.muted", withCode(urls)),
       ),
@@ -167,8 +176,8 @@ class PipelineForm {
         "Tables",
         h(
           "div.halves",
-          field("Tables to copy", tables, "Globs such as `public.*, sales.orders`, as in `--tables`."),
-          field("Tables to exclude", exclude_tables, "Globs such as `log_*`, as in `--exclude-tables`."),
+          field("Tables to copy", tables, "Globs such as `public.*, sales.orders`."),
+          field("Tables to exclude", exclude_tables, "Globs such as `log_*`."),
         ),
         this.buttons.choose,
       ),
@@ -181,9 +190,9 @@ class PipelineForm {
     return card(
       "Rules",
       h("small.muted", "Optional, and only for the ordered format. Write one rule on each line."),
-      field("Row conditions", conditions, "Copies only the matching rows, as in `--where`."),
-      field("Target schemas", target_schemas, "Lets several databases share one target, as in `--target-schema`."),
-      field("Embedded rows", embeds, "Adds joined rows to search documents, as in `--embed`."),
+      field("Row conditions", conditions, "Copies only the matching rows."),
+      field("Target schemas", target_schemas, "Lets several databases share one target."),
+      field("Embedded rows", embeds, "Adds joined rows to search documents."),
     );
   }
 
@@ -320,6 +329,7 @@ class PipelineForm {
  */
 export function newPipelineView(root, { signal, may, lacksKafka }) {
   if (!may("pipeline.create")) throw new Error("Your roles do not allow pipeline.create.");
+  nameControls(signal, FIELD_LABELS);
   root.append(
     h("p", h("a", { href: "#/pipelines" }, "‹ Pipelines")),
     heading("New pipeline"),

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { gauge } from "./gauge.js";
-import { withCode } from "./health.js";
+import { withCode } from "./messages.js";
 import { duration } from "./pipelines.js";
 import { badge, button, empty, number, plural, table, words } from "./widgets.js";
 

@@ -8,8 +8,9 @@ import { statusOf } from "./form-dialog.js";
 import { verdictLabel } from "./health.js";
 import { facts } from "./limits.js";
 import { fetchHistory, toSeconds } from "./load-history.js";
+import { nameControls } from "./messages.js";
 import { connectorsOf } from "./overview.js";
-import { actionButtons } from "./pipeline-actions.js";
+import { actionButtons, controlLabels } from "./pipeline-actions.js";
 import { findingList } from "./pipeline-findings.js";
 import { NO_FILTER, tableStates } from "./pipeline-tables.js";
 import { duration, healthOf, stateBadge } from "./pipelines.js";
@@ -148,8 +149,8 @@ export function pipelineView(root, { signal }, name) {
   );
   /** @type {Map<string, Filter>} */
   const filters = new Map();
-  /** @type {{ key?: string, actions: string[] }} */
-  let allowed = { actions: [] };
+  /** @type {string[]} */
+  let allowed = [];
   /** @type {number | null | undefined} */
   let retainedBytes;
   /** @param {Pipeline} pipeline */
@@ -160,10 +161,10 @@ export function pipelineView(root, { signal }, name) {
         filters.set(target.sink, { ...filter, ...change });
         draw(pipeline);
       });
-      return targetCard(pipeline, target, tables, allowed.actions);
+      return targetCard(pipeline, target, tables, allowed);
     });
     const health = findingList("Health", pipeline.reasons, connectorLink);
-    render(body, health, sourceCard(pipeline, retainedBytes, allowed.actions), targets);
+    render(body, health, sourceCard(pipeline, retainedBytes, allowed), targets);
   };
   poll(signal, async () => {
     /** @type {Pipeline | undefined} */
@@ -175,11 +176,10 @@ export function pipelineView(root, { signal }, name) {
     });
     if (!pipeline) return;
     [retainedBytes] = await Promise.all([readRetainedBytes(pipeline), ...pipeline.targets.map(recordSample)]);
-    const connectors = connectorsOf(pipeline);
-    const key = JSON.stringify(connectors);
-    if (allowed.key !== key) allowed = { key, actions: await commonActions(connectors) };
+    allowed = await commonActions(connectorsOf(pipeline));
+    nameControls(signal, controlLabels(pipeline, allowed));
     render(status, stateBadge(pipeline), verdictLabel(healthOf(pipeline)));
-    render(controls, actionButtons(pipeline, allowed.actions, signal));
+    render(controls, actionButtons(pipeline, allowed, signal));
     draw(pipeline);
   });
 }

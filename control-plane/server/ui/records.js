@@ -1,6 +1,7 @@
 // Shows the key, value and headers of a dead letter as they are stored.
 
 import { h } from "./dom.js";
+import { withCode } from "./messages.js";
 
 function textOf(content) {
   if (!content) return "null";
@@ -12,7 +13,7 @@ export const part = (label, content) => h("pre", h("span.muted", `${label} `), t
 export const contents = ({ key, value, headers, problems }) => [
   key && part("key", key),
   part("value", value),
-  problems.map((problem) => h("p.warn", problem)),
+  problems.map((problem) => h("p.warn", withCode(problem))),
   headers.length > 0 &&
     h(
       "details",

@@ -7,6 +7,7 @@ const SECTIONS = [
   { id: "pipelines", title: "Pipelines", needs: "pipeline.list", subviews: ["new-pipeline"] },
   { id: "topology", title: "Topology", needs: "connector.list", needsKafka: true },
   { id: "workers", title: "Workers", needs: "cluster.read", needsKafka: true },
+  { id: "events", title: "Cluster events", needs: "cluster.read" },
   { id: "tenants", title: "Tenants", needs: "tenants.read" },
   { id: "loggers", title: "Log levels", needs: "logger.read" },
 ];

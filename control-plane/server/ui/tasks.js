@@ -7,7 +7,7 @@ import { action, announce, poll } from "./feedback.js";
 import { limitsCard } from "./limits.js";
 import { fetchHistory } from "./load-history.js";
 import { autoscalingCard, getPlacement, placementCard } from "./placement.js";
-import { badge, button, card, empty, number, table, time, words } from "./widgets.js";
+import { badge, button, card, empty, number, rateTitle, table, time, words } from "./widgets.js";
 
 const unitName = (task) => (task == null ? "Connector" : `Task ${task}`);
 
@@ -63,12 +63,14 @@ export function tasksTab(root, { name, may, lacksKafka }) {
     { title: "Task", cell: ({ task }) => task },
     {
       title: "State",
-      cell: ({ state, is_skipping, load }) =>
-        badge(is_skipping ? "SKIPPING" : state === "RUNNING" && load?.is_throttled ? "THROTTLED" : state),
+      cell: ({ state, is_starting, is_skipping, load }) => {
+        if (is_starting) return badge("STARTING");
+        return badge(is_skipping ? "SKIPPING" : state === "RUNNING" && load?.is_throttled ? "THROTTLED" : state);
+      },
     },
     !lacksKafka && { title: "Worker", style: "extra", cell: ({ worker }) => worker },
-    figure("In/s", "in_per_second", "extra"),
-    figure("Out/s", "out_per_second"),
+    figure(rateTitle("In/s"), "in_per_second", "extra"),
+    figure(rateTitle("Out/s"), "out_per_second"),
     figure("Delivered", "records_out", "extra"),
     !lacksKafka && figure("Lag", "lag"),
     figure("Errors", "errors", "extra"),

@@ -5,6 +5,7 @@ import { h, render } from "./dom.js";
 import { action, announce } from "./feedback.js";
 import { formDialog } from "./form-dialog.js";
 import { facts } from "./limits.js";
+import { withCode } from "./messages.js";
 import { button, card, empty, linkTo, plural, table, time, words } from "./widgets.js";
 
 /** @import { May } from "./limits.js" */
@@ -135,13 +136,16 @@ export function verificationSummary({ request, started_ms, result }) {
     remaining > 0 && plural(remaining, "difference"),
     result.reason,
   ];
-  return [outcome(result.state), " ", timeOf(started_ms), h("small.detail", notes.filter(Boolean).join(" · "))];
+  return [outcome(result.state), " ", timeOf(started_ms), h("small.detail", withCode(notes.filter(Boolean).join(" · ")))];
 }
 
 /** @type {(name: string) => Column<Verification>[]} */
 const historyColumns = (name) => [
   { title: "Number", cell: (one) => h("a", { href: verificationLink(name, one) }, one.number) },
-  { title: "Outcome", cell: ({ result }) => [outcome(result.state), result.reason && h("p", h("small", result.reason))] },
+  {
+    title: "Outcome",
+    cell: ({ result }) => [outcome(result.state), result.reason && h("p", h("small", withCode(result.reason)))],
+  },
   { title: "Started", style: "run-start", cell: ({ started_ms }) => timeOf(started_ms) },
   {
     title: "Trigger",

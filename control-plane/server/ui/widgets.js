@@ -1,6 +1,7 @@
 // Small pieces that several views show.
 
 import { h } from "./dom.js";
+import { withCode } from "./messages.js";
 
 const TONES = {
   RUNNING: "good",
@@ -34,11 +35,14 @@ export const time = (iso) => iso && h("time.muted", { datetime: iso, title: iso 
 export const badge = (state) => h("span.badge", { class: TONES[state] ?? "warn" }, words(state));
 export const button = (label, onclick, more) =>
   h("button", { type: "button", "data-key": label, onclick, ...more }, label);
+/** The period that the server's rates cover. */
+export const RATE_PERIOD = "last\u00a010\u00a0s";
+export const rateTitle = (title) => [title, h("small.detail", RATE_PERIOD)];
 export const heading = (text) => h("h1", { tabindex: -1 }, text);
 export const card = (title, ...content) => h("section.card", h("h2", title), content);
-export const empty = (text) => h("p.empty.muted", text);
+export const empty = (text) => h("p.empty.muted", withCode(text));
 /** @param {{ key: string, message: string }} warning */
-export const warningLine = ({ key, message }) => h("p.warn", h("code", key), `: ${message}`);
+export const warningLine = ({ key, message }) => h("p.warn", h("code", key), ": ", withCode(message));
 export const linkTo = (name, tab = "tasks") => `#/connectors/${encodeURIComponent(name)}/${tab}`;
 
 /** A column is `{ title, cell(row), style }`. The style `extra` hides it on a phone. The first column names the row. */

@@ -5,7 +5,7 @@ import { h, render } from "./dom.js";
 import { action, announce, ask, poll } from "./feedback.js";
 import { bytes, gauge } from "./gauge.js";
 import { rebalanceCard } from "./rebalance.js";
-import { badge, button, empty, heading, number, plural, table } from "./widgets.js";
+import { badge, button, empty, heading, number, plural, table, time } from "./widgets.js";
 
 /** @import { ViewContext } from "./overview.js" */
 
@@ -22,6 +22,7 @@ import { badge, button, empty, heading, number, plural, table } from "./widgets.
  * @property {number} cpu_cores
  * @property {number} bytes_per_second
  * @property {string[]} obstacles
+ * @property {string} [lost_time]
  * @property {string | null} problem
  * @property {Process | null} process
  */
@@ -31,6 +32,7 @@ import { badge, button, empty, heading, number, plural, table } from "./widgets.
  * @property {number | null} memory_bytes
  * @property {number} [memory_budget_bytes]
  * @property {boolean} [is_under_memory_pressure]
+ * @property {{ memory_bytes: number }} [plugins]
  */
 
 /** @param {Worker} worker */
@@ -45,18 +47,23 @@ function nameCell({ name, version, labels, problem, obstacles }) {
 }
 
 /** @param {Worker} worker */
-const stateCell = ({ state, units }) => badge(state === "DRAINING" && units === 0 ? "DRAINED" : (state ?? "UNKNOWN"));
+const stateCell = ({ state, units, lost_time }) => [
+  badge(state === "DRAINING" && units === 0 ? "DRAINED" : (state ?? "UNKNOWN")),
+  lost_time && h("small.detail", "Since ", time(lost_time)),
+];
 
 /** @param {Worker} worker */
 function memoryCell({ process }) {
   if (process?.memory_bytes == null) return h("span.muted", "–");
-  const { memory_bytes: used, memory_budget_bytes: budget, is_under_memory_pressure } = process;
-  if (!budget) return [bytes(used), h("small.detail", "No budget")];
+  const { memory_bytes: used, memory_budget_bytes: budget, is_under_memory_pressure, plugins } = process;
+  const inPlugins = plugins && h("small.detail", `Plus ${bytes(plugins.memory_bytes)} in plugin processes`);
+  if (!budget) return [bytes(used), h("small.detail", "No budget"), inPlugins];
   return [
     gauge([bytes(used), h("span.muted", ` of ${bytes(budget)}`)], used / budget, is_under_memory_pressure && "bad"),
     is_under_memory_pressure
       ? h("small.detail.bad", h("strong", "Memory pressure"))
       : h("small.detail", `${Math.round((used / budget) * 100)}% of the budget`),
+    inPlugins,
   ];
 }
 

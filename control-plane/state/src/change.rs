@@ -11,8 +11,8 @@ use towpath_types::{
 };
 
 use crate::{
-    ClusterIdentity, Difference, LoggerLevel, LossChange, Notice, PendingBackfill, Pin, Plugin, RunChange,
-    SaveOffsets, SourceOffset, SourcePartition, VerificationChange,
+    ClusterIdentity, Difference, LoggerLevel, LossChange, MarkReplayed, Notice, PendingBackfill, Pin, Plugin,
+    RunChange, SaveOffsets, SourceOffset, SourcePartition, VerificationChange,
 };
 
 /// A change is atomic: all of it is applied, or it is rejected.
@@ -168,6 +168,8 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         losses: Vec<LossChange>,
     },
+    /// Needs protocol 2.
+    MarkReplayed(MarkReplayed),
     /// Replaces the fields of the cluster's identity that are set.
     SetIdentity(ClusterIdentity),
     /// Raises the cluster's protocol, and never lowers it. Every node and worker must support `to`.
@@ -223,6 +225,7 @@ impl Change {
             | Self::SetLoggerLevel { .. }
             | Self::UseJoinToken { .. }
             | Self::RaiseProtocol { .. }
+            | Self::MarkReplayed(_)
             | Self::SetPin { .. }
             | Self::SetIdentity(_) => false,
         }
@@ -255,6 +258,7 @@ impl Change {
             | Self::SetLoggerLevel { .. }
             | Self::UseJoinToken { .. }
             | Self::RaiseProtocol { .. }
+            | Self::MarkReplayed(_)
             | Self::SetPin { .. }
             | Self::SetIdentity(_)
             | Self::AlterSinkOffsets { .. }

@@ -58,6 +58,7 @@ mod predecessors;
 mod previous_release;
 mod protocol_1;
 mod query;
+mod replays;
 mod runs;
 mod saved_offsets;
 mod state;
@@ -93,6 +94,7 @@ pub use plan::{
     LiveWorkers, MAX_MOVES_IN_FLIGHT, PlacementError, Policy, Tolerance, WithoutKafka, plan, plan_with,
 };
 pub use query::{ConnectorInfo, ConnectorStatus, DesiredUnit, FenceOrder, Release};
+pub use replays::{DeadLetterQueue, MarkReplayed, ReplayMarks};
 pub use runs::{Run, RunChange, RunOutcome, RunResult, RunStep, Runs, ScheduleCursor};
 pub use saved_offsets::{SaveOffsets, SavedOffsets, SavedTopic};
 pub use state::ClusterState;

@@ -126,6 +126,7 @@ fn command(mut change: Change, stored: &mut StoredOrigin) -> Command {
         | Change::ResetTopics { .. }
         | Change::SetLoggerLevel { .. }
         | Change::UseJoinToken { .. }
+        | Change::MarkReplayed(_)
         | Change::RaiseProtocol { .. } => Command::Other(change),
     }
 }

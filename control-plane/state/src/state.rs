@@ -12,8 +12,8 @@ use crate::losses::DeletedLosses;
 use crate::parts::Unfinished;
 use crate::persisted::{self, DecodeError, FormatVersion, Snapshot};
 use crate::{
-    ClusterIdentity, Connector, KafkaOffsets, Leaving, LoggerSetting, SourceOffset, SourceOffsets,
-    SourcePartition, Unit, Verifications, Worker, previous_release,
+    ClusterIdentity, Connector, KafkaOffsets, Leaving, LoggerSetting, ReplayMarks, SourceOffset,
+    SourceOffsets, SourcePartition, Unit, Verifications, Worker, previous_release,
 };
 
 /// The complete state of the control plane. After creation, only [`ClusterState::apply`] changes it.
@@ -64,6 +64,9 @@ pub(crate) struct Tables {
     /// The losses of deleted connectors, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) deleted_losses: Vec<DeletedLosses>,
+    /// The replayed dead letters, by connector.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) replays: BTreeMap<ConnectorName, Arc<ReplayMarks>>,
 }
 
 impl Tables {

@@ -17,7 +17,7 @@ const REST_PORT: &str = "rest.port";
 const REST_HOST: &str = "rest.host.name";
 /// The REST port of both images.
 pub const DEFAULT_REST_PORT: &str = "8083";
-/// The keys of the topics in which `towpath server` looks for a Kafka Connect cluster. A worker does not use them.
+/// The keys of the topics in which Towpath looks for a Kafka Connect cluster. Only an import reads the status topic.
 pub const CLUSTER_TOPICS: [&str; 2] = ["config.storage.topic", "status.storage.topic"];
 /// The name of the root logger in [`Merged::log_levels`].
 pub const ROOT_LOGGER: &str = "root";

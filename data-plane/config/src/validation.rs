@@ -38,7 +38,7 @@ use towpath_types::Implementation;
 
 pub use infos::{ConfigInfo, ConfigInfos, ConfigKeyInfo};
 pub use overrides::OverridePolicy;
-pub use own_keys::{RESTART_POLICY, SAMPLING_RATIO, TRACING};
+pub use own_keys::{OWNERSHIP_POLICY, RESTART_POLICY, SAMPLING_RATIO, TRACING};
 pub(crate) use warnings::{CONVERTERS, DELEGATE, converter_warnings};
 pub use warnings::{SettingsCheck, Warning, WarningKind, WorkerContext, pipeline_warnings};
 

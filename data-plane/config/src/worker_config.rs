@@ -122,6 +122,8 @@ pub struct RuntimeSettings {
     pub tracks_resources: bool,
     /// Whether the worker has only a local log, and so runs only ordered copies. No key sets this.
     pub lacks_kafka: bool,
+    /// Whether the tasks run beside a connector that is active elsewhere, only to be compared with it. No key sets this.
+    pub is_shadow: bool,
 }
 
 impl Default for RuntimeSettings {
@@ -135,6 +137,7 @@ impl Default for RuntimeSettings {
             has_built_in_broker: false,
             tracks_resources: false,
             lacks_kafka: false,
+            is_shadow: false,
         }
     }
 }

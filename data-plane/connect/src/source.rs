@@ -28,6 +28,16 @@ pub enum ExactlyOnceSupport {
     Unsupported,
 }
 
+/// How a second instance of a source reads the data of a running one without disturbing it. Not part of the stable API.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Shadowing {
+    /// The configuration of the second instance.
+    pub config: ConfigMap,
+    /// Whether it starts at the running instance's offsets. Otherwise it gets none, and must read only new data.
+    pub resumes: bool,
+}
+
 /// A source connector, which monitors an external system and splits the work into tasks. The runtime never calls its
 /// methods concurrently.
 #[async_trait]
@@ -114,6 +124,16 @@ pub trait SourceConnector: Send + Sync {
     /// # Errors
     /// If the configuration cannot be verified, or the source is unavailable.
     async fn row_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn RowReader>>> {
+        Ok(None)
+    }
+
+    /// Tells how `kcctl migrate shadow` can run this configuration, or returns `None` if that is unknown. Called on an
+    /// instance that has not been started. Not part of the stable API.
+    ///
+    /// # Errors
+    /// If a second instance would disturb the first, or could not return the same records.
+    #[doc(hidden)]
+    fn shadowing(&self, _config: &ConfigMap) -> Result<Option<Shadowing>> {
         Ok(None)
     }
 
@@ -321,6 +341,7 @@ pub struct SourceTaskContext {
     offsets: Arc<dyn OffsetReader>,
     transactions: Option<TransactionContext>,
     is_exactly_once: bool,
+    is_shadow: bool,
     topic_logs: Option<Arc<dyn TopicLogs>>,
     current_run: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
     copy_reports: Option<Arc<dyn CopyReports>>,
@@ -346,6 +367,7 @@ impl SourceTaskContext {
             offsets,
             transactions: None,
             is_exactly_once: false,
+            is_shadow: false,
             topic_logs: None,
             current_run: Arc::new(|| None),
             copy_reports: None,
@@ -425,6 +447,20 @@ impl SourceTaskContext {
     /// are expensive.
     pub fn is_exactly_once(&self) -> bool {
         self.is_exactly_once
+    }
+
+    /// Sets [`is_shadow`](Self::is_shadow).
+    #[doc(hidden)]
+    pub fn with_shadow(mut self, is_shadow: bool) -> Self {
+        self.is_shadow = is_shadow;
+        self
+    }
+
+    /// Whether the task's records are only compared with those of another instance. The task is then told of no commit
+    /// and of no record's outcome, and must leave nothing behind in the external system, even if it is killed.
+    #[doc(hidden)]
+    pub fn is_shadow(&self) -> bool {
+        self.is_shadow
     }
 
     /// Lets the task keep state in topics of its own.

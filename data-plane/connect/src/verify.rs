@@ -193,6 +193,11 @@ pub trait TargetReader: Send {
     /// Returns the columns that rows omit because their values cannot be compared, each with the reason.
     fn omitted_columns(&self, target: &str) -> Vec<(String, String)>;
 
+    /// Describes each column and the key of a target, by name. Empty if the target does not exist or has no definition.
+    fn definition(&self, _target: &str) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
     /// Returns the columns for which `changes` has rounded a value without the user's consent, each with the fix.
     fn rounded_columns(&self, _target: &str) -> Vec<(String, String)> {
         Vec::new()

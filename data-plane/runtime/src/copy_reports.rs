@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use towpath_connect::copy::{CopyReport, CopyReporter, CopyReports};
 use towpath_types::{Epoch, UnitId};
 
-use crate::meter::Window;
+use crate::meter::Recent;
 
 /// The reports that this worker's sink tasks send and its source tasks receive. The mutexes are never held across an
 /// await.
@@ -29,7 +29,7 @@ pub(crate) struct Outbox {
     epoch: Epoch,
     /// The report, and when it last changed.
     latest: Mutex<Option<(CopyReport, Instant)>>,
-    rows: Mutex<Window>,
+    rows: Mutex<Recent>,
     row_count: AtomicU64,
     has_news: Arc<Notify>,
 }
@@ -107,10 +107,10 @@ impl CopyExchange {
         lock(&self.outboxes).get(unit)?.upgrade()?.latest()
     }
 
-    /// Returns the rows per second of about the last minute, if the task is a running sink of an ordered copy.
+    /// Returns the rows per second of the last ten seconds, if the task is a running sink of an ordered copy.
     pub fn row_rate(&self, unit: &UnitId) -> Option<f64> {
         let outbox = lock(&self.outboxes).get(unit)?.upgrade()?;
-        Some(lock(&outbox.rows).stats(Instant::now()).rate())
+        Some(lock(&outbox.rows).per_second(Instant::now()))
     }
 
     /// Returns the rows that the task has written since its start, if it is a running sink of an ordered copy.

@@ -1,6 +1,7 @@
 //! Runs connectors and tasks.
 
 pub mod alteration;
+pub mod blocking;
 pub mod copy_reports;
 mod dead_letters;
 pub mod debezium;

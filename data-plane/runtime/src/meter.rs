@@ -1,6 +1,8 @@
 //! Per-task counters and timings for metrics. Every possible outcome of a record has a counter. The task loops only
 //! increment the counters, once per batch where possible.
 
+mod recent;
+mod steps;
 mod window;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -11,6 +13,9 @@ use tokio::time::Instant;
 use towpath_clock::now;
 use towpath_connect::metrics::{SourceMetrics, SourceProgress};
 
+pub(crate) use recent::Recent;
+pub(crate) use steps::{Step, StepTimer, TransformSampler};
+pub use steps::{StepClock, TimeShares};
 pub use window::{Window, WindowStats};
 
 use crate::limits::ThrottledBy;
@@ -57,6 +62,8 @@ pub struct TaskMeter {
     pub failed_commits: Counter,
     /// The time spent waiting for a limit, in microseconds.
     pub throttled_micros: Counter,
+    /// Where the task's time goes.
+    pub steps: StepClock,
     pub(crate) buffered_bytes: AtomicUsize,
     /// Records that have been read but not yet acknowledged or committed.
     active: AtomicU64,
@@ -87,6 +94,8 @@ impl Default for CreatedAt {
 struct Windows {
     read: Window,
     delivered: Window,
+    recently_read: Recent,
+    recently_delivered: Recent,
     batch_time: Window,
     active: Window,
     commit_time: Window,
@@ -118,7 +127,7 @@ pub struct TaskStats {
     pub active_now: u64,
     /// Partitions assigned to a sink task.
     pub partitions: u64,
-    /// A sink task's consumer lag. `None` for a source, or if the lag is unknown.
+    /// The records that a sink task has yet to write. `None` for a source, or if the lag is unknown.
     pub lag: Option<u64>,
     /// The time of the last error in milliseconds since the Unix epoch, or 0 if there was none.
     pub last_error_ms: i64,
@@ -136,6 +145,7 @@ impl TaskMeter {
         let at = Instant::now();
         let mut windows = self.windows();
         windows.read.add(at, count(records));
+        windows.recently_read.add(at, count(records));
         if let Some(took) = took {
             windows.batch_time.add(at, millis(took));
         }
@@ -147,6 +157,7 @@ impl TaskMeter {
         let at = Instant::now();
         let mut windows = self.windows();
         windows.delivered.add(at, count(records));
+        windows.recently_delivered.add(at, count(records));
         if let Some(took) = took {
             windows.batch_time.add(at, millis(took));
         }
@@ -262,6 +273,16 @@ impl TaskMeter {
         let since_epoch = now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         let millis = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
         self.last_error_ms.store(millis, Ordering::Relaxed);
+    }
+
+    /// Returns the records read per second, over the last ten seconds.
+    pub fn read_rate(&self) -> f64 {
+        self.windows().recently_read.per_second(Instant::now())
+    }
+
+    /// Returns the records delivered per second, over the last ten seconds.
+    pub fn delivery_rate(&self) -> f64 {
+        self.windows().recently_delivered.per_second(Instant::now())
     }
 
     /// Returns the statistics for the last minute.

@@ -20,7 +20,7 @@ pub(crate) use sink::place_of;
 pub use source::SourcePipeline;
 pub(crate) use source::{PRODUCER, Spent};
 
-use towpath_connect::{ConnectRecord, ConnectorError, Topic};
+use towpath_connect::{ConnectRecord, ConnectorError, ErrorKind, Topic};
 use towpath_plugin_catalog::stages::Stage;
 
 /// A record that could not be processed: the stage, the plugin class and the error.
@@ -44,6 +44,15 @@ impl Failure {
             error,
             reached: None,
         }
+    }
+
+    /// Converts the failure for a caller outside a task. The kind is `Data` if `errors.tolerance` could skip the record.
+    pub fn into_error(self) -> ConnectorError {
+        let kind = match self.error.kind() {
+            ErrorKind::Data | ErrorKind::External => ErrorKind::Data,
+            kind @ (ErrorKind::Retriable | ErrorKind::Config | ErrorKind::Bug) => kind,
+        };
+        ConnectorError::new(kind, format!("{} cannot process a record", self.class)).with_source(self.error)
     }
 
     /// Makes a retry resume with `record` after the first `stages_done` stages.

@@ -4,6 +4,7 @@ mod busy;
 mod connection;
 mod connector;
 mod local_log;
+mod ownership;
 mod reload;
 mod rerun;
 mod restart;

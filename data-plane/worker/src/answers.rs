@@ -10,9 +10,11 @@ mod load;
 mod log_lines;
 mod loggers;
 mod positions;
+mod prepare;
 mod preview;
 mod records;
 mod runs;
+mod shadows;
 mod slots;
 mod usage;
 mod validation;
@@ -37,7 +39,9 @@ use towpath_wire::v1::worker_request::Request as Question;
 
 use self::group_lag::GroupLags;
 pub(crate) use self::load::memory_bytes;
+use self::prepare::Prepared;
 pub(crate) use self::records::MAX_READERS;
+use self::shadows::Shadows;
 use self::slots::Slots;
 use self::usage::UsageMeter;
 use crate::outbox::Outbox;
@@ -59,7 +63,9 @@ pub(crate) struct Answering {
     pub(crate) readers: Arc<Semaphore>,
     pub(crate) group_lags: Arc<GroupLags>,
     pub(crate) usage: Arc<UsageMeter>,
+    pub(crate) prepared: Arc<Prepared>,
     pub(crate) verifications: Arc<Verifications>,
+    pub(crate) shadows: Arc<Shadows>,
 }
 
 /// The requests in progress. Owned by the session's task.
@@ -183,7 +189,9 @@ impl Answering {
             }
             Some(Question::CleanUp(question)) => self.clean_up(question, deadline).await,
             Some(Question::RequestCommit(question)) => self.request_commit(question),
+            Some(Question::Shadow(question)) => self.shadow(question).await,
             Some(Question::RepairRows(question)) => self.repair_rows(question, deadline).await,
+            Some(Question::PreparePlugins(question)) => self.prepare_plugins(question).await,
             None => error(
                 500,
                 "the worker does not know this kind of request; is it older than the control plane?"

@@ -25,6 +25,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 use towpath_backoff::Backoff;
 use towpath_connect::error::Chain;
+use towpath_kafka_api::KafkaClients;
 use towpath_plugin_catalog::InstalledPlugins;
 use towpath_transport::Dialer;
 use towpath_wire::v1;
@@ -75,6 +76,8 @@ pub struct Identity {
     pub group_id: String,
     /// The Kafka cluster id. It is fetched in the background, so that startup does not wait for a broker.
     pub kafka_cluster_id: Arc<OnceLock<String>>,
+    /// Marks this worker's members of consumer groups.
+    pub member_tag: String,
     pub labels: HashMap<String, String>,
     /// A random id that changes with each start of the process.
     pub process_id: String,
@@ -100,6 +103,7 @@ pub(crate) struct Session {
     pub(crate) nodes: Nodes,
     pub(crate) dialer: Dialer,
     pub(crate) identity: Identity,
+    pub(crate) clients: Arc<dyn KafkaClients>,
     pub(crate) failed_after_ms: Option<u64>,
     pub(crate) plugins: watch::Receiver<Arc<InstalledPlugins>>,
     pub(crate) outbox: Arc<Outbox>,
@@ -470,6 +474,7 @@ impl Session {
             FromControlPlane::Verdicts(verdicts) => self.outputs.verdicts.replace(verdicts),
             FromControlPlane::HeartbeatAck(ack) => {
                 self.outputs.membership.heartbeat_acknowledged();
+                self.clients.add_member_tags(ack.member_tags);
                 if stream.heartbeat_answered(ack.sequence) {
                     self.renew_lease(stream);
                 }

@@ -162,7 +162,11 @@ impl WorkerSettings {
             towpath_plugin_host::set_worker_file(file);
         }
 
-        let expected: &[&str] = if has_topics { &CLUSTER_TOPICS } else { &[] };
+        let expected: &[&str] = if has_topics {
+            &CLUSTER_TOPICS
+        } else {
+            &["config.storage.topic"]
+        };
         let mut settings = Self::with_plugins(properties, WorkerKind::Distributed, plugins, expected)?;
         settings.environment = environment;
         if role == Role::Worker && settings.rest_listeners.is_empty() && settings.security.cors.is_some() {

@@ -49,7 +49,10 @@ impl WorkerSessions for Idle {
                 Some(Heard::Heartbeat(v1::Heartbeat { sequence, .. })) => {
                     // The receiver is gone once the test is over.
                     let _over = heartbeats.send(sequence);
-                    Some(Said::HeartbeatAck(v1::HeartbeatAck { sequence }))
+                    Some(Said::HeartbeatAck(v1::HeartbeatAck {
+                        sequence,
+                        member_tags: Vec::new(),
+                    }))
                 }
                 _ => None,
             };

@@ -1,7 +1,6 @@
 //! Runs verifications, each on its own thread, and keeps their results in memory. They belong to the worker and not to
 //! its session, so they survive a leader change.
 
-mod caller;
 mod host;
 mod pipelines;
 #[cfg(test)]

@@ -107,6 +107,8 @@ restore:
   # The volume that holds the file, such as {secret: {secretName: backup}}. All nodes mount it. Without a volume, the
   # first node waits for you to upload the file.
   volume: {}
+  # Restores every connector as stopped, so that none runs until you resume it.
+  stopped: false
 
 # Needs an adapter that serves towpath_task_lag_records as an external metric.
 autoscaling:

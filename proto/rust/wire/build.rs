@@ -16,6 +16,18 @@ const PIPELINE_BODIES: [&str; 3] = [
     "ChangePipelineRequest",
     "ResyncPipelineRequest",
 ];
+/// Fields that JSON from release 0.1.7 lacks.
+const NEWER_FIELDS: [&str; 7] = [
+    "DeadLetters.topic_id",
+    "DeadLetterCause.replayed",
+    "DeadLetter.topic_id",
+    "DeadLetter.is_replayed",
+    "Replayed.skipped",
+    "Replayed.cursor",
+    "Replayed.remaining",
+];
+/// The optional fields of `ReplayRequest`. They are omitted unless set, because release 0.1.7 rejects unknown fields.
+const REPLAY_OPTIONS: [&str; 7] = ["letters", "all", "cause", "again", "cursor", "before", "limit"];
 const JSON_DERIVES: &str = "#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -36,6 +48,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".towpath.v1.ValidateConfig.check_target")
         .boxed(".towpath.v1.ValidationAnswer.prepared_source")
         .boxed(".towpath.v1.ValidationAnswer.checked_target")
+        .boxed(".towpath.v1.ShadowQuestion.start")
+        .boxed(".towpath.v1.WorkerAnswer.answer.shadow")
+        .btree_map(".towpath.v1.StartShadowRequest")
+        .field_attribute(".towpath.v1.StartShadowRequest.connector", "#[serde(skip)]")
         .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]")
         .field_attribute(".towpath.v1.ResyncRequest.connector", "#[serde(skip)]")
         .field_attribute(
@@ -54,6 +70,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             ".towpath.v1.Caller",
             format!("{JSON_DERIVES} #[schemars(inline)]"),
         );
+    for field in NEWER_FIELDS {
+        builder = builder.field_attribute(format!(".towpath.v1.{field}"), "#[serde(default)]");
+    }
+    for field in REPLAY_OPTIONS {
+        builder = builder.field_attribute(
+            format!(".towpath.v1.ReplayRequest.{field}"),
+            r#"#[serde(default, skip_serializing_if = "crate::dead_letters::is_default")]"#,
+        );
+    }
     for file in &descriptors.file {
         if !std::fs::read_to_string(root.join(file.name())).is_ok_and(|text| text.contains(JSON_MARKER)) {
             continue;
@@ -71,7 +96,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 attributes.push_str(" #[serde(default, deny_unknown_fields)]");
                 builder = builder.field_attribute(format!(".towpath.v1.{name}.name"), "#[serde(skip)]");
             }
-            if name == "UpdateRules" {
+            if name == "UpdateRules" || name == "StartShadowRequest" {
                 attributes.push_str(" #[serde(default, deny_unknown_fields)]");
             }
             // Responses contain this body too. Its schema is inline because only they have all of its fields, and it

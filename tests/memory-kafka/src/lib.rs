@@ -16,9 +16,9 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
-    ClientError, ClientOwner, CompactedRecord, CompactedTopic, ConsumedRecord, GroupConsumer, KafkaClients,
-    NewTopic, OutgoingRecord, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader,
-    TransactionalProducer,
+    ClientError, ClientOwner, CompactedRecord, CompactedTopic, ConsumedRecord, ForeignMember, GroupConsumer,
+    KafkaClients, KafkaConnectState, NewTopic, OutgoingRecord, ReadAs, RecordProducer, SinkGroup,
+    Subscription, TopicReader, TransactionalProducer,
 };
 
 pub use offsets::MemoryOffsetStore;
@@ -82,6 +82,10 @@ struct State {
     fences_next_assignment: bool,
     /// The largest batch that a consumer gets.
     batch_limit: Option<usize>,
+    /// The result of a search for members of another cluster. `None` finds none.
+    foreign_member: Option<Result<ForeignMember, ClientError>>,
+    /// The state of every connector in Kafka Connect. `None` is inactive.
+    kafka_connect: Option<Result<KafkaConnectState, ClientError>>,
     transactions: transactions::Coordinator,
 }
 
@@ -111,6 +115,16 @@ impl MemoryKafka {
     /// Gives every topic this ID. By default they have none.
     pub fn set_topic_id(&self, id: &str) {
         self.lock().topic_id = Some(id.to_owned());
+    }
+
+    /// Puts a member of another cluster into every group, or makes the search for one fail.
+    pub fn set_foreign_member(&self, member: Option<Result<ForeignMember, ClientError>>) {
+        self.lock().foreign_member = member;
+    }
+
+    /// Sets the state of every connector in Kafka Connect, or makes the check fail.
+    pub fn set_kafka_connect_state(&self, state: Result<KafkaConnectState, ClientError>) {
+        self.lock().kafka_connect = Some(state);
     }
 
     /// The values in a topic, in order.
@@ -454,6 +468,21 @@ impl KafkaClients for MemoryKafka {
 
     fn reader(&self, _: &ClientOwner, _: ReadAs) -> Result<Box<dyn TopicReader>, ClientError> {
         Ok(Box::new(reader::MemoryReader(self.clone())))
+    }
+
+    async fn foreign_member(&self, _owner: &ClientOwner) -> Result<Option<ForeignMember>, ClientError> {
+        self.lock().foreign_member.clone().transpose()
+    }
+
+    async fn kafka_connect_state(
+        &self,
+        _connector: &str,
+        _since: std::time::Instant,
+    ) -> Result<KafkaConnectState, ClientError> {
+        self.lock()
+            .kafka_connect
+            .clone()
+            .unwrap_or(Ok(KafkaConnectState::Inactive))
     }
 
     async fn cluster_id(&self) -> Result<String, ClientError> {

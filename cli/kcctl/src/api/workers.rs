@@ -99,6 +99,9 @@ impl From<v1::WorkerUnit> for WorkerUnit {
     fn from(unit: v1::WorkerUnit) -> Self {
         let state = if unit.leaving {
             "STOPPING".to_owned()
+        } else if UnitState::from(unit.state()) == UnitState::Unassigned {
+            // The worker has the unit, but has not reported on it yet.
+            towpath_rest::health::STARTING.to_owned()
         } else {
             UnitState::from(unit.state()).as_str().to_owned()
         };

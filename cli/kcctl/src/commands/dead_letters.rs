@@ -8,10 +8,12 @@ use serde_json::json;
 use towpath_wire::v1;
 
 use super::tap::{PARTIAL, print_record, text_of};
+use crate::api::ApiError;
 use crate::args::OutputArgs;
 use crate::documents::DocumentError;
 use crate::failure::CommandError;
 use crate::output::{self, Format, Outcomes};
+use crate::printer::Printer;
 use crate::session::Session;
 use crate::table::{self, Column};
 use crate::untrusted_text::sanitize_line;
@@ -43,15 +45,21 @@ pub(crate) struct ReplayArgs {
     #[arg(value_name = "CONNECTOR NAME")]
     pub(crate) name: String,
     /// Dead letters to replay: PARTITION:OFFSET, as `kcctl get dead-letters` lists them
-    #[arg(value_name = "LETTER", required_unless_present = "cause")]
+    #[arg(value_name = "LETTER", required_unless_present_any = ["cause", "all"])]
     pub(crate) letters: Vec<String>,
-    /// Replay all dead letters with this cause, oldest first, including those already replayed
+    /// Replay all dead letters, oldest first
+    #[arg(long, conflicts_with_all = ["cause", "letters", "key", "key_file", "value", "value_file"])]
+    pub(crate) all: bool,
+    /// Replay all dead letters with this cause, oldest first
     #[arg(long, value_name = "ID", conflicts_with_all = ["letters", "key", "key_file", "value", "value_file"])]
     pub(crate) cause: Option<String>,
-    /// With --cause: only the dead letters before this offset
+    /// Also send the dead letters that have already been replayed
+    #[arg(long)]
+    pub(crate) again: bool,
+    /// With --all or --cause: only the dead letters before this offset
     #[arg(long, value_name = "OFFSET", conflicts_with = "letters")]
     pub(crate) before: Option<i64>,
-    /// With --cause: maximum dead letters per request; lower it for large records [default: 1000]
+    /// With --all or --cause: maximum dead letters per request [default: 1000]
     #[arg(long, value_name = "NUMBER", conflicts_with = "letters")]
     pub(crate) limit: Option<u32>,
     /// Replay one dead letter with this text as its key
@@ -124,6 +132,7 @@ pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result
         [
             &cause.id,
             &count.to_string(),
+            &cause.replayed.len().to_string(),
             &newest,
             &cause.stage,
             &cause.message,
@@ -131,7 +140,7 @@ pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result
         .map(|cell| sanitize_line(cell))
         .to_vec()
     };
-    let columns = ["CAUSE", "LETTERS", "NEWEST", "STAGE", "MESSAGE"].map(Column::new);
+    let columns = ["CAUSE", "LETTERS", "REPLAYED", "NEWEST", "STAGE", "MESSAGE"].map(Column::new);
     let rows: Vec<_> = listed.causes.iter().map(row).collect();
     printer.line(&table::render(&columns, &rows, printer.style()));
     Ok(())
@@ -140,73 +149,111 @@ pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result
 pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(), CommandError> {
     let mut request = v1::ReplayRequest {
         connector: args.name.clone(),
-        letters: Vec::new(),
+        letters: args.letters.clone(),
         key: replacement(args.key.as_deref(), args.key_file.as_deref())?,
         value: replacement(args.value.as_deref(), args.value_file.as_deref())?,
-    };
-    let batches = match &args.cause {
-        Some(id) => batches_of(session, args, id).await?,
-        None => vec![args.letters.clone()],
+        all: args.all,
+        cause: args.cause.clone().unwrap_or_default(),
+        again: args.again,
+        cursor: String::new(),
+        before: args.before,
+        limit: args.limit,
     };
 
-    let mut outcomes = Outcomes::new(session.printer, args.output.format());
-    let mut count = 0;
-    for letters in batches {
-        request.letters = letters;
-        let replayed = match session.cluster.replay(request.clone()).await {
+    let mut report = ReplayReport::new(session.printer, args.output.format());
+    loop {
+        let mut replayed = match session.cluster.replay(request.clone()).await {
             Ok(replayed) => replayed,
-            Err(source) if count == 0 => return Err(source.into()),
-            Err(source) => {
-                outcomes.finish();
-                return Err(CommandError::PartlyReplayed { count, source });
-            }
+            Err(source) => return Err(report.abort(source)),
         };
+        request.cursor = std::mem::take(&mut replayed.cursor);
+        report.add(replayed);
+        if request.cursor.is_empty() {
+            return report.finish(args);
+        }
+    }
+}
 
-        count += replayed.sent.len();
+/// Prints the outcome of each dead letter of a replay, and counts them.
+struct ReplayReport<'a> {
+    printer: &'a Printer,
+    format: Format,
+    outcomes: Outcomes<'a>,
+    sent: usize,
+    already_replayed: usize,
+    failed: usize,
+}
+
+impl<'a> ReplayReport<'a> {
+    fn new(printer: &'a Printer, format: Format) -> Self {
+        Self {
+            printer,
+            format,
+            outcomes: Outcomes::new(printer, format),
+            sent: 0,
+            already_replayed: 0,
+            failed: 0,
+        }
+    }
+
+    fn add(&mut self, replayed: v1::Replayed) {
+        self.sent += replayed.sent.len();
         for sent in replayed.sent {
             let sentence = format!(
                 "Sent letter {} to {} {}:{}",
                 sent.letter, sent.topic, sent.partition, sent.offset
             );
-            outcomes.add(&sanitize_line(&sentence), json!(sent));
+            self.outcomes.add(&sanitize_line(&sentence), json!(sent));
+        }
+
+        for skipped in replayed.skipped {
+            let sentence = sanitize_line(&format!("Skipped letter {}: {}", skipped.letter, skipped.reason));
+            let is_replayed = skipped.code == v1::SkippedLetter::ALREADY_REPLAYED;
+            self.already_replayed += usize::from(is_replayed);
+            self.failed += usize::from(skipped.code == v1::SkippedLetter::FAILED);
+            // These are summarized, because a long list of them would hide the other lines.
+            if !is_replayed || self.format != Format::Table {
+                self.outcomes.add(&sentence, json!(skipped));
+            }
         }
     }
 
-    outcomes.finish();
-    Ok(())
-}
-
-/// Returns all dead letters with cause `id`, in batches. The oldest batch is first, so that an old value of a key
-/// cannot overwrite a newer one.
-async fn batches_of(
-    session: &Session<'_>,
-    args: &ReplayArgs,
-    id: &str,
-) -> Result<Vec<Vec<String>>, CommandError> {
-    let mut page = v1::ListDeadLettersRequest {
-        connector: args.name.clone(),
-        limit: args.limit,
-        before: args.before,
-    };
-    let mut batches = Vec::new();
-    loop {
-        let listed = session.cluster.dead_letters(page.clone()).await?;
-        if listed.is_partial {
-            return Err(CommandError::DeadLettersUnread);
+    fn abort(self, source: ApiError) -> CommandError {
+        if self.sent == 0 {
+            return source.into();
         }
-        let cause = listed.causes.into_iter().find(|cause| cause.id == id);
-        batches.extend(cause.map(|cause| cause.letters));
-        page.before = listed.before;
-        if page.before.is_none() {
-            break;
+        self.outcomes.finish();
+        CommandError::PartlyReplayed {
+            count: self.sent,
+            source,
         }
     }
 
-    if batches.is_empty() {
-        return Err(CommandError::NoSuchCause(id.to_owned()));
+    fn finish(self, args: &ReplayArgs) -> Result<(), CommandError> {
+        let is_empty = self.sent + self.already_replayed + self.failed == 0;
+        if let Some(cause) = args.cause.as_ref().filter(|_| is_empty) {
+            return Err(CommandError::NoSuchCause(cause.clone()));
+        }
+
+        self.outcomes.finish();
+        if self.format == Format::Table && is_empty && args.all {
+            self.printer.note("There are no dead letters");
+        }
+        if self.format == Format::Table && self.already_replayed > 0 {
+            self.printer.note(&match self.already_replayed {
+                1 => "Skipped 1 letter that was already replayed; `--again` sends it".to_owned(),
+                count => format!("Skipped {count} letters that were already replayed; `--again` sends them"),
+            });
+        }
+
+        match self.failed {
+            0 => Ok(()),
+            failed => Err(CommandError::NotAllReplayed {
+                sent: self.sent,
+                failed,
+            }),
+        }
     }
-    batches.reverse();
-    Ok(batches)
 }
 
 fn replacement(text: Option<&str>, file: Option<&Path>) -> Result<Option<v1::Replacement>, CommandError> {
@@ -252,6 +299,9 @@ async fn show(
         return Ok(());
     }
     print_record(session.printer, &letter.record.unwrap_or_default());
+    if letter.is_replayed {
+        session.printer.line("This dead letter has been replayed.");
+    }
     if let Some(decoded) = &letter.decoded_value {
         session.printer.line(&sanitize_line(&format!(
             "Decoded value: {}",

@@ -4,7 +4,7 @@ use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream, try_join};
 use serde_json::{Map, Value, json};
 use towpath_rest::diagnostics::UnitDiagnostics;
-use towpath_rest::health::{ConnectorHealth, HealthReason};
+use towpath_rest::health::{ConnectorHealth, HealthReason, STARTING};
 use towpath_types::secrets::HIDDEN;
 use towpath_wire::v1::CopyStatus;
 
@@ -92,6 +92,9 @@ pub(super) async fn describe(
     let mut requests = std::pin::pin!(requests);
     while let Some(mut description) = requests.try_next().await? {
         if format == Format::Table {
+            if let (Some(status), Some(verdict)) = (&mut description.status, &description.health) {
+                health::show_starting(status, verdict);
+            }
             session.printer.lines(&description.lines(session.printer.style()));
             let reasons = description.health.iter().flat_map(|health| &health.reasons);
             let is_shown =
@@ -289,7 +292,14 @@ impl Description {
                 add_trace(&mut pairs, "", &status.connector);
             }
             None => {
-                pairs.add("State", style.states(NO_STATE));
+                let is_starting = self
+                    .health
+                    .as_ref()
+                    .is_some_and(|health| !health.starting.is_empty());
+                pairs.add(
+                    "State",
+                    style.states(if is_starting { STARTING } else { NO_STATE }),
+                );
             }
         }
         let mut lines = pairs.lines(str::to_owned);

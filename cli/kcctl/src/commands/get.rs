@@ -100,6 +100,11 @@ pub(super) async fn connectors(session: &Session<'_>, output: OutputArgs) -> Res
 
     match output.format() {
         Format::Table => {
+            for status in &mut statuses {
+                if let Some(verdict) = verdicts.get(&status.name) {
+                    health::show_starting(status, verdict);
+                }
+            }
             print_table(
                 session,
                 &connector_table(&statuses, &verdicts, session.printer.style()),

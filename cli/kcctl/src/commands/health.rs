@@ -1,9 +1,9 @@
 //! Formats the server's health verdicts for `get`, `describe` and `apply`. kcctl does not judge health itself.
 
-use towpath_rest::health::{ConnectorHealth, HealthReason, Severity, Verdict};
+use towpath_rest::health::{ConnectorHealth, HealthReason, STARTING, Severity, Verdict};
 use towpath_rest::iso;
 
-use crate::api::{ConfigWarning, ConnectorStatus, Verdicts, WarningKind};
+use crate::api::{ConfigWarning, ConnectorStatus, TaskStatus, UnitStatus, Verdicts, WarningKind};
 use crate::session::Session;
 use crate::style::Style;
 use crate::untrusted_text::sanitize_line;
@@ -55,6 +55,35 @@ pub(super) fn is_status_outdated(status: &ConnectorStatus, health: &ConnectorHea
         && tasks
             .chain([&status.connector])
             .any(|unit| unit.state == "FAILED")
+}
+
+/// Shows the units that a worker is starting as STARTING. Kafka Connect's status omits them or calls them UNASSIGNED, so
+/// this is only for tables.
+pub(super) fn show_starting(status: &mut ConnectorStatus, health: &ConnectorHealth) {
+    for unit in &health.starting {
+        let starting = UnitStatus {
+            state: STARTING.to_owned(),
+            worker_id: unit.worker_id.clone(),
+            version: None,
+            trace: None,
+        };
+
+        let listed = match unit.task {
+            None => &mut status.connector,
+            Some(id) => match status.tasks.iter().position(|task| task.id == id) {
+                Some(index) => &mut status.tasks[index].status,
+                None => {
+                    status.tasks.push(TaskStatus { id, status: starting });
+                    continue;
+                }
+            },
+        };
+        // Any other state is newer than the verdict.
+        if listed.state == "UNASSIGNED" {
+            *listed = starting;
+        }
+    }
+    status.tasks.sort_by_key(|task| task.id);
 }
 
 /// Returns the verdict, marked if reasons may be missing.

@@ -46,6 +46,7 @@ pub(crate) enum MembersCommand {
     /// The backup contains connectors, their states, source offsets and logger levels. Configurations are stored as
     /// submitted, including secrets. To restore it, start a node with an empty data directory for the first time with
     /// `towpath-control-plane --restore FILE`. With several nodes, do this on the node with the lowest number.
+    /// `towpath-control-plane --list-backup FILE` lists its connectors.
     ///
     /// A backup needs a majority of the nodes. Without a majority, stop a node and run `towpath-control-plane
     /// --export-backup FILE` on it.

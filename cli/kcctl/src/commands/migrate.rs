@@ -9,10 +9,11 @@ mod offsets;
 mod place;
 mod plan;
 mod sample;
+mod shadow;
 mod sides;
 mod watch;
 
-pub(super) use args::MigrateCommand;
+pub(crate) use args::MigrateCommand;
 
 use self::args::MoveArgs;
 use self::handover::Handover;
@@ -30,11 +31,20 @@ pub(super) async fn run(
     command: MigrateCommand,
 ) -> Result<(), CommandError> {
     let (args, to) = match command {
-        MigrateCommand::Plan { scope, output } => {
+        MigrateCommand::Plan {
+            scope,
+            verbose,
+            output,
+        } => {
             let sides = Sides::open(towpath, global, &scope.connect).await?;
             let journal = Journal::read(&scope.journal, &sides)?;
             let names = names(&sides, &scope.names).await?;
-            return plan::print(&sides, &journal, &names, scope.accepted, output).await;
+            return plan::print(&sides, &journal, &names, scope.accepted, verbose, output).await;
+        }
+        MigrateCommand::Shadow(args) => {
+            let sides = Sides::open(towpath, global, &args.connect).await?;
+            let names = names(&sides, &args.names).await?;
+            return Box::pin(shadow::run(&sides, &names, &args)).await;
         }
         MigrateCommand::Run(args) => (args, Side::Towpath),
         MigrateCommand::Rollback(args) => (args, Side::Connect),

@@ -29,9 +29,9 @@ pub(crate) struct PatchArgs {
 
 #[derive(Debug, thiserror::Error)]
 #[error("write it as KEY=VALUE")]
-struct NoKeyAndValue;
+pub(super) struct NoKeyAndValue;
 
-fn key_and_value(text: &str) -> Result<(String, String), NoKeyAndValue> {
+pub(super) fn key_and_value(text: &str) -> Result<(String, String), NoKeyAndValue> {
     let (key, value) = text
         .split_once('=')
         .filter(|(key, _)| !key.is_empty())

@@ -40,7 +40,7 @@ pub(crate) struct TopArgs {
     /// Show tasks
     #[arg(long, conflicts_with = "workers")]
     pub(crate) tasks: bool,
-    /// Show workers with their memory and CPU time, which are not available per connector
+    /// Show workers with their memory and CPU time, including those of their JVMs and other plugin processes
     #[arg(long)]
     pub(crate) workers: bool,
     /// Sort by this column; numbers are sorted in descending order
@@ -70,8 +70,7 @@ pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Com
     check_names(view, &load, &args.names)?;
     let format = args.output.output;
     if args.once || format.is_some() || !io::stdout().is_terminal() {
-        // Take a second sample. The rates in a single response are one-minute averages, which are too low after a start
-        // and above zero after a stall.
+        // Take a second sample. One alone has no current CPU usage, and release 0.1.7 averages its rates over a minute.
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let now = session.cluster.load().await?;
         let mut table = view.table(&now, Some(&load), &args.names);

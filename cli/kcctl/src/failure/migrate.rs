@@ -43,6 +43,10 @@ pub(crate) enum MigrateError {
     Unfit(Vec<String>),
     #[error("in {side}, {reason}")]
     Unhealthy { side: Side, reason: String },
+    #[error("it is {0} in Kafka Connect, so there is nothing to compare")]
+    NothingToShadow(String),
+    #[error("{}", match .0 { 0 => "Kafka Connect has no connectors".to_owned(), count => format!("{count} connector(s) have no verdict") })]
+    NoVerdict(usize),
 }
 
 impl MigrateError {
@@ -71,6 +75,9 @@ impl MigrateError {
             }
             Self::Hidden(_) => "use a login that may edit the connector",
             Self::Unfit(_) => "correct this, and check again with `kcctl migrate plan`",
+            Self::NothingToShadow(_) => "resume it there, or name only the other connectors",
+            Self::NoVerdict(0) => "check `--connect`",
+            Self::NoVerdict(_) => "see the reasons above, and repeat the command for those connectors",
             Self::Unhealthy { .. } => {
                 "the workers' logs have the details; if it is only slow to start, raise `--timeout`"
             }

@@ -51,6 +51,23 @@ fn apply_unchanged(server: &RestServer, options: &[&str]) -> (i32, String) {
 }
 
 #[test]
+fn starting_tasks_are_not_called_unassigned_except_in_json() {
+    let server = server(2, "UNASSIGNED");
+    let mut health = healthy(true);
+    health["starting"] = json!([{"task": 1, "worker_id": "w2:8083"}, {"task": 2, "worker_id": "w2:8083"}]);
+    queue_verdict(&server, &health);
+    let kcctl = Kcctl::for_server(&server);
+
+    let table = kcctl.run(&["get", "connectors"]).stdout;
+    assert!(
+        table.contains("0: UNASSIGNED, 1: STARTING, 2: STARTING"),
+        "{table}"
+    );
+    let document = kcctl.run(&["get", "connectors", "-o", "json"]).stdout;
+    assert!(!document.contains("STARTING"), "{document}");
+}
+
+#[test]
 fn get_connectors_appends_the_verdict_and_still_wraps_the_tasks() {
     let server = server(7, "RUNNING");
     queue_verdict(&server, &degraded());

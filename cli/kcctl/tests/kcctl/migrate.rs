@@ -106,9 +106,82 @@ fn server(towpath_version: Option<&str>, states: &[&str], password: &str) -> Res
     server
 }
 
+/// Returns the verdict of a plan that has only one line, or else all its lines.
+fn verdict(plan: &Output) -> &str {
+    match plan.stdout.lines().collect::<Vec<_>>()[..] {
+        [_heading, line] => line.rsplit("   ").next().unwrap(),
+        _ => &plan.stdout,
+    }
+}
+
+fn with_defaults(defaults: &[(&str, Option<&str>)]) -> Value {
+    let key = |(name, default): &(&str, Option<&str>)| json!({"definition": {"name": name, "default_value": default}});
+    let checked = json!({"key": "towpath.sample.checked", "message": "records match", "kind": "ADVISORY"});
+    json!({"error_count": 0, "configs": Vec::from_iter(defaults.iter().map(key)), "warnings": [checked]})
+}
+
+#[test]
+fn plan_is_one_line_that_names_the_first_differences() {
+    let keys = [
+        "first.long.key.name",
+        "second.long.key.name",
+        "third.long.key.name",
+        "x",
+        "y",
+    ];
+    let [there, here] = ["1", "2"].map(|default| with_defaults(&keys.map(|key| (key, Some(default)))));
+    let clusters = Clusters::validating(&there, &here);
+
+    let plan = clusters.migrate(&["plan"]);
+    assert_eq!(
+        (plan.code, verdict(&plan)),
+        (
+            0,
+            "differs in `first.long.key.name`, `second.long.key.name`, `third.long.key.name` and 2 more"
+        )
+    );
+    assert!(plan.stderr.contains("`--verbose`"), "{plan:?}");
+
+    let lines: Value = serde_json::from_str(&clusters.migrate(&["plan", "-o", "json"]).stdout).unwrap();
+    assert_eq!(lines[0]["differs_in"][4], "`y`");
+    assert_eq!(lines[0]["differences"].as_array().unwrap().len(), 5);
+    assert_eq!(lines[0]["sample"], "records match");
+}
+
+#[test]
+fn default_that_only_one_cluster_declares_is_no_difference() {
+    let there = with_defaults(&[("lsn.flush.mode", None), ("name.format", Some("a"))]);
+    let here = with_defaults(&[("lsn.flush.mode", Some("connector")), ("name.format", None)]);
+    let plan = Clusters::validating(&there, &here).migrate(&["plan"]);
+    assert_eq!((verdict(&plan), plan.stderr.as_str()), ("ready", ""));
+}
+
+#[test]
+fn slot_in_use_is_reported_only_if_the_original_is_stopped() {
+    let mut here = with_defaults(&[]);
+    for message in ["in use", "invalidated"] {
+        let warning = json!({"key": "slot.name", "message": message, "kind": "ADVISORY"});
+        here["warnings"].as_array_mut().unwrap().push(warning);
+    }
+    here["error_codes"] = json!({"in use": "resource-in-use"});
+
+    let running = Clusters::validating(&here, &here);
+    assert_eq!(verdict(&running.migrate(&["plan"])), "ready (1 warning)");
+    let plan = running.migrate(&["plan", "--verbose"]);
+    assert!(plan.stdout.contains("a: `slot.name`: invalidated"), "{plan:?}");
+
+    let mut stopped = Clusters::validating(&here, &here);
+    stopped.connect = server(None, &["STOPPED"], "secret");
+    stopped.connect.answer(VALIDATE, 200, &here.to_string());
+    let entry = json!({"owner": "connect", "state": "STOPPED", "had_tasks": false, "is_finished": true});
+    let journal = json!({"connect": stopped.connect.url(), "towpath": stopped.towpath.url(), "connectors": {"a": entry}});
+    stopped.kcctl.write("journal", &journal.to_string());
+    assert_eq!(verdict(&stopped.migrate(&["plan"])), "ready (2 warnings)");
+}
+
 #[test]
 fn plan_lists_differing_defaults_and_unknown_keys_without_secrets() {
-    let output = Clusters::new(&["RUNNING"], &["STOPPED"]).migrate(&["plan"]);
+    let output = Clusters::new(&["RUNNING"], &["STOPPED"]).migrate(&["plan", "--verbose"]);
     let remarks: Vec<_> = output
         .stdout
         .lines()
@@ -130,7 +203,8 @@ fn plan_explains_a_default_that_changes_data_and_where_to_restore_it() {
     let converter = json!({"definition": {"name": "value.converter", "default_value": class}});
     let answer = json!({"error_count": 0, "configs": [converter]});
 
-    let output = Clusters::validating(&answer, &answer).migrate(&["plan"]);
+    let output = Clusters::validating(&answer, &answer).migrate(&["plan", "--verbose"]);
+    assert!(output.stdout.contains("differs in nulls"), "{output:?}");
     let remark = "a: in Towpath, a null in an optional field stays null; for the original behavior, set \
                   `value.converter.replace.null.with.default=true` on the workers\n";
     assert!(output.stdout.contains(remark), "{output:?}");
@@ -149,8 +223,11 @@ fn unresolved_reference_blocks_migration_unless_accepted() {
     );
     clusters.refuses(&["run"], "`region`: not resolved");
     let plan = clusters.migrate(&["plan"]);
-    assert!(plan.code == 1 && plan.stdout.contains("cannot move"), "{plan:?}");
-    let plan = clusters.migrate(&["plan", "--accept-unresolved"]);
+    assert!(
+        plan.code == 1 && plan.stdout.contains("blocked by an unresolved reference"),
+        "{plan:?}"
+    );
+    let plan = clusters.migrate(&["plan", "--verbose", "--accept-unresolved"]);
     let remarks =
         "a: `region`: not resolved\na: `producer.metric.reporters`: does nothing\na: records match\n";
     assert!(plan.code == 0 && plan.stdout.ends_with(remarks), "{plan:?}");
@@ -158,7 +235,10 @@ fn unresolved_reference_blocks_migration_unless_accepted() {
 
 #[test]
 fn conflict_blocks_migration_unless_the_connector_is_stopped() {
-    for (state, code, plan) in [("RUNNING", 1, "cannot move"), ("STOPPED", 0, "runs natively")] {
+    for (state, code, plan) in [
+        ("RUNNING", 1, "blocked by `slot`"),
+        ("STOPPED", 0, "native   ready"),
+    ] {
         let connect = server(None, &[state], "secret");
         let towpath = RestServer::start();
         let info = json!({"version": "4.3.1", "kafka_cluster_id": "k", "towpath_version": "0.1.0"});
@@ -179,7 +259,7 @@ fn conflict_blocks_migration_unless_the_connector_is_stopped() {
             connect,
             towpath,
         };
-        let output = clusters.migrate(&["plan"]);
+        let output = clusters.migrate(&["plan", "--verbose"]);
         let is_shown = output.stdout.contains(plan) && output.stdout.contains("uses the same slot");
         assert!(output.code == code && is_shown, "{output:?}");
     }
@@ -198,11 +278,18 @@ fn the_plan_of_a_blocked_connector_lists_each_problem_and_warning_once() {
         &json!({"error_count": 1, "configs": configs, "warnings": warnings}),
     );
     clusters.refuses(&["run", "--accept-unresolved"], "`encrypt`: refused");
+
+    let problems = "blocked by `encrypt`, an unresolved reference\n\
+        a: `encrypt`: refused\n\
+        a: `region`: not resolved; fix this on Towpath's workers, or pass `--accept-unresolved` if the text is intended\n";
     let plan = clusters.migrate(&["plan"]);
-    let remarks = "a: `encrypt`: refused\n\
-        a: `region`: not resolved; fix this on Towpath's workers, or pass `--accept-unresolved` if the text is intended\n\
-        a: `colour`: unknown key\n";
-    assert!(plan.code == 1 && plan.stdout.ends_with(remarks), "{plan:?}");
+    assert!(plan.code == 1 && plan.stdout.ends_with(problems), "{plan:?}");
+    let plan = clusters.migrate(&["plan", "--verbose"]);
+    assert!(
+        plan.stdout
+            .ends_with(&format!("{problems}a: `colour`: unknown key\n")),
+        "{plan:?}"
+    );
 }
 
 #[test]
@@ -211,7 +298,7 @@ fn different_default_converter_blocks_migration_unless_accepted() {
     let here = with(json!("a.JsonConverter"));
     let clusters = Clusters::validating(&with(json!("b.AvroConverter")), &here);
     clusters.refuses(&["run"], "--accept-other-converter");
-    let plan = clusters.migrate(&["plan", "--accept-other-converter"]);
+    let plan = clusters.migrate(&["plan", "--verbose", "--accept-other-converter"]);
     assert!(
         plan.code == 0 && plan.stdout.contains("`b.AvroConverter`"),
         "{plan:?}"
@@ -234,7 +321,7 @@ fn sample_that_could_not_be_checked_is_reported_and_does_not_block_migration() {
         "upgrade Towpath's workers",
         "Kafka Connect does not report the connector's topics",
     ] {
-        let plan = clusters.migrate(&["plan"]);
+        let plan = clusters.migrate(&["plan", "--verbose"]);
         let remark = format!("a: the record format was not checked: {reason}");
         assert!(plan.code == 0 && plan.stdout.contains(&remark), "{plan:?}");
     }
@@ -292,7 +379,7 @@ fn migration_of_an_already_failed_connector_rolls_back_completely() {
         "{output:?}"
     );
     assert_eq!(clusters.connect.changes(), [STOP, ALTER, RESUME]);
-    let plan = clusters.migrate(&["plan"]);
+    let plan = clusters.migrate(&["plan", "--verbose"]);
     assert!(
         plan.stdout.contains("a: it has failed in Kafka Connect"),
         "{plan:?}"

@@ -89,7 +89,7 @@ fn plan_shows_the_debezium_version_of_the_connector_or_its_smt() {
         let connect = server(None, config, &[json!({"state": "RUNNING", "version": running})]);
         connect.answer(PLUGINS, 200, &plugins());
         let towpath = server(Some("0.1.0"), config, &states(&["STOPPED"]));
-        let plan = migrate(&connect, &towpath, &["plan"]);
+        let plan = migrate(&connect, &towpath, &["plan", "--verbose"]);
         let shown = plan.stdout.split("`debezium.version` is set to `").nth(1);
         let shown = shown.and_then(|rest| rest.split('`').next());
         assert_eq!((plan.code, shown), (0, expected), "{plan:?}");
@@ -147,4 +147,28 @@ fn debezium_version_is_added_on_migration_and_omitted_on_rollback() {
         connect.changes(),
         ["PUT /connectors/a/stop", "PUT /connectors/a/resume"]
     );
+}
+
+#[test]
+fn verification_is_not_advised_for_a_source_that_may_omit_rows() {
+    for (key, value) in [
+        ("transforms", "outbox"),
+        ("snapshot.mode", "no_data"),
+        ("skipped.operations", "t,d"),
+    ] {
+        let config = json!({"connector.class": SOURCE, "debezium.version": "3.7", key: value});
+        let connect = server(None, &config, &states(&["RUNNING", "STOPPED"]));
+        let towpath = server(
+            Some("0.1.0"),
+            &config,
+            &states(&["STOPPED", "STOPPED", "RUNNING"]),
+        );
+
+        let output = migrate(&connect, &towpath, &["run", "--watch=1ms"]);
+
+        assert!(
+            output.code == 0 && !output.stdout.contains("kcctl verify"),
+            "{output:?}"
+        );
+    }
 }

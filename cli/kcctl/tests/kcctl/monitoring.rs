@@ -116,7 +116,8 @@ fn top_prints_a_single_table_without_a_terminal() {
     assert_eq!(
         serde_json::from_str::<Value>(&output.stdout).unwrap(),
         json!([{"name": "w1:8083", "version": "0.1.0", "state": "LIVE", "units": 3, "in_per_second": 1234.5,
-                "out_per_second": 12.3, "errors": 2, "memory_bytes": 61_234_567, "cpu_percent": 10.0, "problem": null}])
+                "out_per_second": 12.3, "errors": 2, "memory_bytes": 61_234_567, "cpu_percent": 10.0,
+                "plugin_memory_bytes": null, "problem": null}])
     );
 }
 

@@ -100,8 +100,7 @@ impl Monitoring for FakeMonitoring {
             state: v1::UnitState::Running.into(),
             worker: "w1:8083".to_owned(),
             load,
-            is_waiting: false,
-            is_skipping: false,
+            ..v1::ConnectorTask::default()
         };
         let busy = v1::TaskLoad {
             records_in: 5_000,

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use towpath_kafka::config_topic::{CONNECTOR, TARGET_STATE, target_state};
 use towpath_types::{ConnectorConfig, TargetState};
 
-const CONNECTOR: &str = "connector-";
-const TARGET_STATE: &str = "target-state-";
 const COMMIT: &str = "commit-";
 /// The field of a target state record that holds the [`Marker`]. Kafka Connect ignores it, and drops it when a user
 /// changes the state there.
@@ -44,10 +43,9 @@ pub(super) fn parse(records: &BTreeMap<&str, &[u8]>) -> BTreeMap<String, Connect
         let name = key.strip_prefix(CONNECTOR)?;
         let target = records.get(format!("{TARGET_STATE}{name}").as_str());
         let target = target.map(|value| json(value)).unwrap_or_default();
-        let state = target["state.v2"].as_str().or(target["state"].as_str());
         let connector = Connector {
             config: config(&json(value)),
-            state: match state {
+            state: match target_state(&target) {
                 Some("PAUSED") => TargetState::Paused,
                 Some("STOPPED") => TargetState::Stopped,
                 _ => TargetState::Running,

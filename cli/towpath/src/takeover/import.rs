@@ -94,7 +94,7 @@ impl<'a> Importer<'a> {
             match outcome {
                 Ok(0) => return,
                 Ok(_) => {}
-                // Return silently, because the guard already warns if the config topic may not be read.
+                // Return silently, because the worker already warns if the config topic may not be read.
                 Err(CheckError::Kafka(ClientError::Fatal(_))) if !self.args.import => return,
                 Err(error) if self.args.import && error.to_string() != logged => {
                     logged = error.to_string();

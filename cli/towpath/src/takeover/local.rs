@@ -1,4 +1,4 @@
-//! The calls that the import and the guard make to this server's control plane.
+//! The calls that the import makes to this server's control plane.
 
 use std::collections::HashMap;
 use std::time::Duration;

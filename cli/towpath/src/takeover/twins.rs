@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use towpath_kafka::{Group, GroupMember};
-use towpath_kafka_api::{ClientError, KafkaClients as _, NewTopic};
+use towpath_kafka::Group;
+use towpath_kafka_api::{ClientError, GroupMember, KafkaClients as _, NewTopic};
 
 use super::kafka::{Kafka, owner};
 

@@ -105,20 +105,20 @@ struct Summary {
     name: String,
     #[schemars(extend("enum" = ["source", "sink", null]))]
     r#type: Option<String>,
-    /// The state of the connector instance.
+    /// The state of the connector instance, or `STARTING`.
     state: String,
     /// Absent if the connector has just been deleted, or if `brief=true` omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     health: Option<ConnectorHealth>,
     /// Task counts by state. Running tasks that are waiting count as `WAITING`, and those that skip every record as
-    /// `SKIPPING`.
+    /// `SKIPPING`. Tasks that a worker is starting count as `STARTING`.
     tasks: BTreeMap<String, u32>,
-    /// Records delivered per second.
+    /// Records delivered per second, over the last 10 seconds.
     rate: Option<f64>,
     /// Rows committed per second. Only for the sink of an ordered copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     row_rate: Option<f64>,
-    /// Records that a sink still has to read.
+    /// Records that a sink still has to write.
     lag: Option<u64>,
     /// The bytes of its database's log that a CDC source still has to confirm. Absent for other connectors.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -143,9 +143,9 @@ impl From<ConnectorLoad> for Summary {
             .map(|load| load.out_per_second)
             .reduce(|sum, rate| sum + rate);
         Self {
+            state: connector.shown_state().to_owned(),
             name: connector.name,
             r#type: connector.kind,
-            state: connector.state,
             health: None,
             tasks,
             rate: rate.map(|rate| (rate * 100.0).round() / 100.0),

@@ -57,7 +57,7 @@ struct LoadSample {
     source_rate: Option<f32>,
     /// Records that sinks delivered per second.
     sink_rate: Option<f32>,
-    /// Records that sinks still had to read.
+    /// Records that sinks still had to write.
     lag: Option<f32>,
     /// Records per second that could not be processed.
     error_rate: Option<f32>,

@@ -33,7 +33,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "text/javascript; charset=utf-8":
         "api.js", "charts.js", "cluster.js", "configure.js", "connector.js", "dom.js", "editor.js", "events.js",
         "feedback.js", "fields.js", "letters.js", "log.js", "login.js", "main.js", "offsets.js", "records.js",
-        "session.js",
+        "messages.js", "permissions.js", "replay.js", "session.js",
         "tasks.js", "widgets.js";
     "text/css; charset=utf-8": "connector.css";
     "text/javascript; charset=utf-8":

@@ -98,9 +98,22 @@ pub(super) fn operations() -> Vec<Operation> {
                 )
                 .summary("Remove the pin of a task"),
         ),
+        prepare_operation(),
         dry_run_operation(),
         read_operation(),
     ]
+}
+
+fn prepare_operation() -> Operation {
+    Operation::audited("connector.prepare", Need::Connector(Operator))
+        .rest("POST /connectors/{name}/prepare", "prepareConnector", prepare)
+        .summary("Start a connector's JVM or other plugin processes on the workers that may run it")
+        .not_in_kafka_connect()
+        .returns_nothing(
+            204,
+            "Each worker has started the processes, has failed to, or has had 60 seconds.",
+        )
+        .error(404, NO_CONNECTOR)
 }
 
 fn read_operation() -> Operation {
@@ -142,6 +155,11 @@ async fn pin(call: Call, task: Result<Option<u32>, RestError>) -> Answer {
 
 async fn unpin(call: Call, task: Result<Option<u32>, RestError>) -> Answer {
     call.app.pin(&call.name, task?, None).await?;
+    Ok(reply::empty(StatusCode::NO_CONTENT))
+}
+
+async fn prepare(call: Call) -> Answer {
+    call.app.prepare_workers(&call.name).await?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 

@@ -95,8 +95,12 @@ fn dead_letter_operations() -> Vec<Operation> {
             )
             .summary("Write a sink's dead letters back to their original topics")
             .not_in_kafka_connect()
+            .description(
+                "Sent dead letters are marked as replayed, and later replays skip them. With `all` or `cause`, repeat \
+                 the request with the response's `cursor` until that is empty.",
+            )
             .body::<v1::ReplayRequest>()
-            .returns::<v1::Replayed>(200, "Kafka has acknowledged all of the records."),
+            .returns::<v1::Replayed>(200, "Kafka has acknowledged the records in `sent`."),
     ]
 }
 
@@ -132,8 +136,9 @@ async fn replay(call: Call) -> Answer {
     // Do not use serde's message, which may quote the record.
     let mut request: v1::ReplayRequest = serde_json::from_slice(&call.body).map_err(|error| {
         bad_query(format!(
-            "The body is wrong at line {}, column {}: it takes only `letters`, a list of strings, and optionally \
-             `key` and `value`, each with `format` and `text`",
+            "The body is wrong at line {}, column {}: it takes only `letters`, a list of strings; `key` and \
+             `value`, each with `format` and `text`; the booleans `all` and `again`; the strings `cause` and \
+             `cursor`; and the numbers `before` and `limit`",
             error.line(),
             error.column()
         ))

@@ -6,6 +6,7 @@ use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::{Request, Response};
+use towpath_rest::iso;
 use towpath_rest::load::WorkerLoad;
 use towpath_rest::logs::LoggerLevel;
 use towpath_types::ProcessId;
@@ -39,6 +40,10 @@ struct ListedWorker {
     bytes_per_second: f64,
     /// Why units cannot leave a draining worker, and what to do.
     obstacles: BTreeSet<String>,
+    /// When the worker was lost. Present only in the state `LOST`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    lost_time: Option<String>,
 }
 
 impl From<WorkerDetails> for ListedWorker {
@@ -52,6 +57,7 @@ impl From<WorkerDetails> for ListedWorker {
             cpu_cores: details.placement.cpu_cores,
             bytes_per_second: details.placement.bytes_per_second,
             obstacles: details.obstacles,
+            lost_time: details.lost_ms.and_then(|ms| iso(ms.cast_signed())),
         }
     }
 }

@@ -168,6 +168,7 @@ fn connector_load(
         let unit = UnitId::task(&listed.name, number);
         let owner = owner_of(&unit);
         let findings = verdicts.findings(&unit);
+        let is_starting = verdicts.is_starting(&unit);
         let load = owner
             .as_ref()
             .and_then(|owner| loads.remove(&(owner.clone(), unit)));
@@ -187,6 +188,7 @@ fn connector_load(
             worker: owner.map_or(reporter, Into::into),
             is_waiting,
             is_skipping: has_trace && is_skipping,
+            is_starting,
         }
     };
 
@@ -197,6 +199,7 @@ fn connector_load(
         worker,
         tasks: (0..count).map(task).collect(),
         committed_lag: None,
+        is_starting: verdicts.is_starting(&UnitId::Connector(listed.name.clone())),
         record_rate_limit: None,
         byte_rate_limit: None,
     }

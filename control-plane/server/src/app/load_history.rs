@@ -15,15 +15,14 @@ use towpath_types::{ConnectorKind, ConnectorName, UnitId, WorkerId};
 use towpath_wire::v1;
 
 pub(crate) use self::window::Sample;
-use self::window::{ErrorRates, Figures, Window};
+use self::window::{CounterRates, Figures, Window};
 use super::load::{idle_sinks_by_worker, measure};
 use super::{App, Node};
 use crate::clock::now_ms;
 use crate::error::ApiError;
 use crate::pipeline_status::links;
 
-/// The number of load intervals between samples. Rates are averages over about a minute, so a sample every 30 seconds
-/// (with the default load interval) is enough.
+/// The number of load intervals between samples, which makes 30 seconds by default.
 const LOAD_INTERVALS_PER_SAMPLE: u32 = 3;
 /// How long after a client's load request the samples include the lag of sinks without a running task.
 const IDLE_SINK_PERIOD: Duration = Duration::from_secs(600);
@@ -56,7 +55,7 @@ impl Node {
     }
 
     pub(super) async fn record_load_history(&self) {
-        let mut error_rates = ErrorRates::default();
+        let mut counter_rates = CounterRates::default();
         let mut ticks = tokio::time::interval(self.sample_interval());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
@@ -64,16 +63,16 @@ impl Node {
             ticks.tick().await;
             if !self.directory.is_leading() {
                 self.load_history.lock().window = Window::default();
-                error_rates = ErrorRates::default();
+                counter_rates = CounterRates::default();
                 continue;
             }
 
             let asked_at = Instant::now();
             let answers = self.measure_workers().await;
-            error_rates.begin_round(asked_at..Instant::now(), self.sample_interval());
+            counter_rates.begin_round(asked_at..Instant::now(), self.sample_interval());
             let mut connectors = self
                 .store
-                .read_local(|state| connector_figures(state, answers, &mut error_rates));
+                .read_local(|state| connector_figures(state, answers, &mut counter_rates));
             for link in self.store.read_local(|state| links(state, &self.directory)) {
                 if let Some(figures) = connectors.get_mut(&link.sink_name) {
                     figures.set_lag_ms(link.lag_ms(&self.directory));
@@ -111,7 +110,7 @@ impl Node {
 fn connector_figures(
     state: &ClusterState,
     answers: Vec<(WorkerId, v1::LoadMeasured)>,
-    error_rates: &mut ErrorRates,
+    counter_rates: &mut CounterRates,
 ) -> HashMap<ConnectorName, Figures> {
     let mut connectors: HashMap<_, _> = state
         .list()
@@ -127,12 +126,8 @@ fn connector_figures(
                 && let Some(figures) = connectors.get_mut(unit.connector_name())
             {
                 let age = task.age_ms.map(Duration::from_millis);
-                let error_rate = error_rates.observe((worker.clone(), unit), load.errors, age);
-                figures.add(Figures::from_task(
-                    info.kind == ConnectorKind::Sink,
-                    &load,
-                    error_rate,
-                ));
+                let rates = counter_rates.observe((worker.clone(), unit), &load, age);
+                figures.add(Figures::from_task(info.kind == ConnectorKind::Sink, &load, rates));
             }
         }
 

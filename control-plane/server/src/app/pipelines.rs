@@ -47,8 +47,8 @@ impl Node {
 }
 
 impl App {
-    /// Runs a change after the earlier ones of this pipeline. Once it has begun, it finishes even if the client
-    /// disconnects, because it consists of several changes.
+    /// Runs a change after the earlier ones of this pipeline or connector. Once it has begun, it finishes even if the
+    /// client disconnects, because it has several steps.
     pub(crate) async fn in_turn<T: Send + 'static, F>(
         &self,
         name: &str,

@@ -1,6 +1,7 @@
-//! Manual moves, and the dry run of a rebalance.
+//! Manual moves, the preparation of workers, and the dry run of a rebalance.
 
 use clap::ValueEnum as _;
+use futures::future::join_all;
 use http::StatusCode;
 use towpath_state::{Autoscaling, Change, ClusterState, Pin, Revocation, Usage};
 use towpath_types::{TaskNumber, UnitId, WorkerId};
@@ -8,7 +9,7 @@ use towpath_wire::v1;
 
 use super::{App, unexpected};
 use crate::error::ApiError;
-use crate::placement::{Balance, Placement, revocations, total_points};
+use crate::placement::{Balance, Placement, Preparation, revocations, total_points};
 
 /// Where a connector's units may run, and how many tasks it may have.
 #[derive(Debug)]
@@ -41,6 +42,26 @@ impl App {
         });
         view.await?
             .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))
+    }
+
+    /// Starts a connector's plugin processes on every worker that could get one of its units, and waits for them.
+    pub(crate) async fn prepare_workers(&self, name: &str) -> Result<(), ApiError> {
+        self.leader_only()?;
+        let preparations = self.read(|state| {
+            let name = state.connector_info(name)?.name;
+            let connector = state.connector(name.as_str())?;
+            let workers = state.workers().iter();
+            let able =
+                workers.filter(|(_, worker)| !worker.draining && ClusterState::can_run(connector, worker));
+            let preparations =
+                able.filter_map(|(id, _)| Preparation::new(state, &self.node.directory, name, id));
+            Some(preparations.collect::<Vec<_>>())
+        });
+
+        let preparations = preparations.await?;
+        let preparations = preparations.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
+        join_all(preparations.into_iter().map(Preparation::run)).await;
+        Ok(())
     }
 
     /// Pins a task or connector instance to `worker`, or removes its pin.

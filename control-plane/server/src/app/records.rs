@@ -1,18 +1,19 @@
-//! Access to records and dead letters (DLQ). Only workers can read them; this node relays them and stores nothing.
+//! Access to records and dead letters (DLQ). Only workers can read them; this node relays them, and adds which dead
+//! letters have been replayed.
 
 use http::StatusCode;
-use towpath_state::{Difference, KeyChange};
+use towpath_state::{DeadLetterQueue, Difference, KeyChange};
 use towpath_types::{UnitId, WorkerId};
 use towpath_wire::v1;
 use towpath_wire::v1::records_question::Wanted;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
+use super::App;
 use super::asking::error_from_answer;
-use super::{App, REQUEST_DEADLINE};
+use super::replay::marked_letters;
 use crate::clock::now_ms;
 use crate::error::ApiError;
-use crate::sessions::AskError;
 
 /// Size limit for a request, which shares the worker's session stream with its assignments.
 const MAX_QUESTION_BYTES: usize = 2 << 20;
@@ -31,20 +32,42 @@ impl App {
         &self,
         request: v1::ListDeadLettersRequest,
     ) -> Result<v1::DeadLetters, ApiError> {
-        match self.read_records(Wanted::List(request)).await? {
-            Answer::DeadLetters(letters) => Ok(letters),
-            other => Err(error_from_answer(other)),
+        let connector = request.connector.clone();
+        let mut listed = match self.read_records(Wanted::List(request)).await? {
+            Answer::DeadLetters(listed) => listed,
+            other => return Err(error_from_answer(other)),
+        };
+
+        let queue = DeadLetterQueue {
+            topic: listed.topic.clone(),
+            topic_id: listed.topic_id.clone(),
+        };
+        let marks = self.read(|state| state.replay_marks(&connector, &queue)).await?;
+        for cause in &mut listed.causes {
+            cause.replayed = marked_letters(&marks, &cause.letters);
         }
+        Ok(listed)
     }
 
     pub(crate) async fn dead_letter(
         &self,
         request: v1::GetDeadLetterRequest,
     ) -> Result<v1::DeadLetter, ApiError> {
-        match self.read_records(Wanted::Letter(request)).await? {
-            Answer::DeadLetter(letter) => Ok(letter),
-            other => Err(error_from_answer(other)),
+        let connector = request.connector.clone();
+        let mut letter = match self.read_records(Wanted::Letter(request)).await? {
+            Answer::DeadLetter(letter) => letter,
+            other => return Err(error_from_answer(other)),
+        };
+
+        if let Some(record) = &letter.record {
+            let queue = DeadLetterQueue {
+                topic: record.topic.clone(),
+                topic_id: letter.topic_id.clone(),
+            };
+            let marks = self.read(|state| state.replay_marks(&connector, &queue)).await?;
+            letter.is_replayed = marks.contains((record.partition, record.offset));
         }
+        Ok(letter)
     }
 
     pub(crate) async fn find_offsets(
@@ -68,32 +91,7 @@ impl App {
         }
     }
 
-    /// Replays dead letters through one worker. Never retries, because a second attempt could write duplicates.
-    pub(crate) async fn replay(&self, request: v1::ReplayRequest) -> Result<v1::Replayed, ApiError> {
-        let noted = replay_audit_difference(&request);
-        let (question, owner) = self.records_question(Wanted::Replay(request)).await?;
-        self.permit.note_difference(|| noted);
-        let workers = self.owner_first(owner.as_ref()).await?;
-        let tenant = self.rules_for(&question);
-        match workers
-            .first()
-            .ok_or(ApiError::NoWorker)?
-            .ask_for(tenant, question, REQUEST_DEADLINE)
-            .await
-        {
-            Ok(Answer::Replayed(sent)) => Ok(sent),
-            Ok(other) => Err(error_from_answer(other)),
-            Err(AskError::Busy) => Err(ApiError::WorkerGone),
-            Err(error @ (AskError::Gone | AskError::TimedOut)) => Err(ApiError::Refused {
-                status: StatusCode::INTERNAL_SERVER_ERROR,
-                message: format!(
-                    "{error}, so the dead letters may have been replayed: check the topic before you try again"
-                ),
-            }),
-        }
-    }
-
-    async fn read_records(&self, wanted: Wanted) -> Result<Answer, ApiError> {
+    pub(super) async fn read_records(&self, wanted: Wanted) -> Result<Answer, ApiError> {
         self.permit.note_difference(|| audited_read(&wanted));
         let (question, owner) = self.records_question(wanted).await?;
         self.ask_with_retries(|| self.owner_first(owner.as_ref()), &question)
@@ -101,7 +99,10 @@ impl App {
     }
 
     /// Builds the request for a worker. Also returns the worker that runs the connector.
-    async fn records_question(&self, wanted: Wanted) -> Result<(Request, Option<WorkerId>), ApiError> {
+    pub(super) async fn records_question(
+        &self,
+        wanted: Wanted,
+    ) -> Result<(Request, Option<WorkerId>), ApiError> {
         if wanted.encoded_len() > MAX_QUESTION_BYTES {
             return Err(ApiError::Refused {
                 status: StatusCode::PAYLOAD_TOO_LARGE,
@@ -114,7 +115,12 @@ impl App {
             Wanted::List(request) => request.connector.clone(),
             Wanted::Letter(request) => request.connector.clone(),
             Wanted::Offsets(request) => request.connector.clone(),
-            Wanted::Replay(request) => request.connector.clone(),
+            Wanted::Replay(request) | Wanted::Select(request) => request.connector.clone(),
+            Wanted::Batch(batch) => batch
+                .request
+                .iter()
+                .map(|request| request.connector.as_str())
+                .collect(),
         };
 
         let found = self.read(|state| {
@@ -144,7 +150,9 @@ fn audited_read(wanted: &Wanted) -> Difference {
         Wanted::Tap(request) => ("tap", request.topic.as_str()),
         Wanted::List(_) => ("letters", "*"),
         Wanted::Letter(request) => ("letters", request.letter.as_str()),
-        Wanted::Offsets(_) | Wanted::Replay(_) => return Difference::default(),
+        Wanted::Offsets(_) | Wanted::Replay(_) | Wanted::Select(_) | Wanted::Batch(_) => {
+            return Difference::default();
+        }
     };
     Difference {
         changes: vec![KeyChange {
@@ -152,30 +160,6 @@ fn audited_read(wanted: &Wanted) -> Difference {
             before: None,
             after: Some(value.chars().take(MAX_CHARS).collect()),
         }],
-        ..Difference::default()
-    }
-}
-
-/// Describes a replay for the audit log: the dead letter IDs and which parts were edited, but never the contents.
-fn replay_audit_difference(request: &v1::ReplayRequest) -> Difference {
-    // The length limit, large enough for the IDs of as many dead letters as a worker accepts in one replay.
-    const MAX_CHARS: usize = 32_000;
-    let change = |key: &str, after| KeyChange {
-        key: key.to_owned(),
-        before: None,
-        after: Some(after),
-    };
-    let mut changes = vec![change(
-        "letters",
-        request.letters.join(" ").chars().take(MAX_CHARS).collect(),
-    )];
-    for (part, replacement) in [("key", &request.key), ("value", &request.value)] {
-        if replacement.is_some() {
-            changes.push(change(part, "[mended]".to_owned()));
-        }
-    }
-    Difference {
-        changes,
         ..Difference::default()
     }
 }

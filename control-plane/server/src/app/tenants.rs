@@ -110,6 +110,7 @@ impl App {
             Request::ChangeOffsets(question) => tenants.owner_of(&question.connector),
             Request::CleanUp(question) => tenants.owner_of(&question.connector),
             Request::Records(question) => tenants.owner_of(&question.connector),
+            Request::Shadow(question) => tenants.owner_of(&question.connector),
             // The other requests carry no configuration.
             _ => None,
         }

@@ -12,7 +12,9 @@ use towpath_types::release::NUMBER;
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, ErrorCode, Implementation};
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::v1::{ConfigWarningKind, ResourceClaim, ValidateConfig, ValidationAnswer, ValidationCause};
+use towpath_wire::v1::{
+    ConfigWarning, ConfigWarningKind, ResourceClaim, ValidateConfig, ValidationAnswer, ValidationCause,
+};
 
 use super::App;
 use super::asking::error_from_answer;
@@ -114,6 +116,7 @@ impl App {
     ) -> Result<ValidationAnswer, ApiError> {
         let mut answer = self.validate_with(plugin, config, None).await?;
         answer.claims = None;
+        answer.warnings.extend(name_warning(config));
         Ok(answer)
     }
 
@@ -249,6 +252,17 @@ impl App {
             other => Err(error_from_answer(other)),
         }
     }
+}
+
+/// Warns about a name with surrounding spaces. It is not an error, because Kafka Connect accepts it in a `PUT`.
+fn name_warning(config: &ConnectorConfig) -> Option<ConfigWarning> {
+    config.get("name").filter(|name| name.trim() != *name)?;
+    Some(ConfigWarning {
+        key: "name".to_owned(),
+        message: "the name starts or ends with a space, which `POST /connectors` rejects: remove the space"
+            .to_owned(),
+        kind: ConfigWarningKind::Advisory.into(),
+    })
 }
 
 /// Adds an error that the control plane has found to a worker's result.

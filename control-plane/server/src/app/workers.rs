@@ -87,6 +87,15 @@ fn worker_view(state: &ClusterState, id: &WorkerId, worker: &Worker, live: &Live
 
 /// Returns the workers that were recently lost, according to the events, and have not registered again.
 fn lost_workers(state: &ClusterState) -> impl Iterator<Item = v1::Worker> {
+    loss_times(state).into_keys().map(|id| v1::Worker {
+        name: id.into(),
+        state: v1::WorkerState::Lost.into(),
+        ..v1::Worker::default()
+    })
+}
+
+/// Returns when each of the [`lost_workers`] was lost, in milliseconds since the Unix epoch.
+pub(super) fn loss_times(state: &ClusterState) -> BTreeMap<WorkerId, u64> {
     let since = now_ms().saturating_sub(SHOWN_LOST_MS);
     let mut last = BTreeMap::new();
     for event in state.events() {
@@ -97,11 +106,7 @@ fn lost_workers(state: &ClusterState) -> impl Iterator<Item = v1::Worker> {
     let gone = last.into_iter().filter(move |(id, (kind, at_ms))| {
         *kind == EventKind::WorkerLost && *at_ms >= since && !state.workers().contains_key(id)
     });
-    gone.map(|(id, _)| v1::Worker {
-        name: id.into(),
-        state: v1::WorkerState::Lost.into(),
-        ..v1::Worker::default()
-    })
+    gone.map(|(id, (_, at_ms))| (id, at_ms)).collect()
 }
 
 pub(super) fn units(

@@ -22,6 +22,8 @@ pub(crate) struct Overlay {
     /// The instances that are shown as RUNNING even without `status.failed.after.ms`, because their restart is waiting
     /// for an outage to end.
     pub(super) waiting: BTreeMap<ConnectorName, Epoch>,
+    /// The connectors whose verdict has been partial for too long, each with the time at which it became so.
+    pub(super) overdue: BTreeMap<ConnectorName, u64>,
     /// The message for each worker that has the setting.
     pub(crate) workers: BTreeMap<WorkerId, v1::WorkerVerdicts>,
 }

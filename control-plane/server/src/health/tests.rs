@@ -81,6 +81,8 @@ struct Case {
     placement_error: Option<PlacementError>,
     without_kafka: WithoutKafka,
     conflicts: Vec<v1::HealthReason>,
+    awaits_resync_report: bool,
+    overdue_since_ms: Option<u64>,
     now: Instant,
 }
 
@@ -101,6 +103,8 @@ impl Case {
             placement_error: None,
             without_kafka: WithoutKafka::new(),
             conflicts: Vec::new(),
+            awaits_resync_report: false,
+            overdue_since_ms: None,
             now: Instant::now(),
         };
         for unit in 0..=tasks {
@@ -175,6 +179,16 @@ impl Case {
         self
     }
 
+    fn resync(&mut self) -> &mut Self {
+        self.awaits_resync_report = true;
+        self
+    }
+
+    fn overdue(&mut self) -> &mut Self {
+        self.overdue_since_ms = Some(1);
+        self
+    }
+
     fn target(&mut self, target: TargetState) -> &mut Self {
         self.connector.target = target;
         self
@@ -219,6 +233,8 @@ impl Case {
             without_kafka: &self.without_kafka,
             conflicts: self.conflicts.clone(),
             stored: Vec::new(),
+            awaits_resync_report: self.awaits_resync_report,
+            overdue_since_ms: self.overdue_since_ms,
             now: self.now,
         })
     }
@@ -280,6 +296,36 @@ fn verdict_follows_unit_states_and_placement() {
         // The tasks still have the previous configuration.
         ("Failing failed[0] partial", |c| c.fail(TASK_0).edit()),
         ("Healthy", |c| c.edit().wait(10)),
+    ];
+    check(2, rows);
+}
+
+#[test]
+fn missing_evidence_expires_into_a_reason() {
+    let rows: &[Row] = &[
+        ("Healthy", Case::overdue),
+        ("Degraded no-progress[0] partial", |c| {
+            c.unassign(TASK_0).overdue()
+        }),
+        ("Degraded no-progress[0, 1] partial", |c| {
+            c.forget(TASK_0).forget(TASK_1).overdue()
+        }),
+        ("Degraded no-progress partial", |c| {
+            c.edit().forget(INSTANCE).overdue()
+        }),
+        ("Degraded no-progress[1] partial", |c| {
+            c.report(TASK_1, UnitState::Restarting, None).overdue()
+        }),
+        ("Healthy partial", Case::resync),
+        ("Degraded no-progress partial", |c| c.resync().overdue()),
+        ("Healthy no-progress[0] partial", |c| {
+            c.forget(TASK_0).target(TargetState::Paused).overdue()
+        }),
+        // A known problem explains the missing evidence.
+        ("Failing failed[1] partial", |c| {
+            c.fail(TASK_1).forget(TASK_1).overdue()
+        }),
+        ("Failing failed[1]", |c| c.fail(TASK_1).resync().overdue()),
     ];
     check(2, rows);
 }

@@ -16,6 +16,7 @@ use towpath_wire::v1;
 
 use super::Verdicts;
 use super::overlay::{Failure, Overlay, intent};
+use super::partial::PartialVerdicts;
 use crate::copies::connectors;
 use crate::sessions::Directory;
 
@@ -31,6 +32,7 @@ struct Tracker {
     outages: BTreeMap<ConnectorName, Outage>,
     /// Since when each instance has been RESTARTING.
     restarts: BTreeMap<(ConnectorName, Epoch), Instant>,
+    partial: PartialVerdicts,
 }
 
 /// A period of failing verdicts. It bridges short gaps, because a restarted task looks healthy until its attempt fails.
@@ -60,7 +62,17 @@ pub(crate) async fn track(store: Arc<dyn ClusterStore>, directory: Arc<Directory
 
 impl Tracker {
     fn update(&mut self, state: &ClusterState, directory: &Directory) -> Overlay {
-        let mut overlay = Overlay::default();
+        let verdicts = std::cell::LazyCell::new(|| Verdicts::new(state, directory));
+        let is_partial = |name: &_| {
+            (*verdicts)
+                .get(name, |_| false)
+                .is_some_and(|health| health.is_partial)
+        };
+        let mut overlay = Overlay {
+            overdue: self.partial.update(state.list(), is_partial),
+            ..Overlay::default()
+        };
+
         let sessions = directory.sessions();
         if !sessions.is_empty() {
             self.delay = sessions
@@ -86,7 +98,7 @@ impl Tracker {
                 .or_default();
         }
 
-        let verdicts = Verdicts::new(state, directory);
+        let verdicts = &*verdicts;
         for (name, connector) in connectors(state) {
             // Every viewer of the connector reads the trace, so it must name no other connector.
             let Some(health) = verdicts.get(name, |_| false) else {
@@ -203,6 +215,7 @@ fn assign_metrics(
     if let Some(message) = exporter {
         message.connectors.push(v1::ConnectorHealth {
             reasons: Vec::new(),
+            starting: Vec::new(),
             ..health
         });
     }

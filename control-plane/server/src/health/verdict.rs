@@ -17,6 +17,7 @@ pub(crate) const UNAVAILABLE: &str = "unavailable";
 pub(crate) const UNRESOLVED_REFERENCE: &str = "unresolved-reference";
 const FAILED: &str = "failed";
 pub(super) const MISSING_INPUT: &str = "missing-input";
+const NO_PROGRESS: &str = "no-progress";
 const RUN_FAILED: &str = "run-failed";
 pub(super) const UNASSIGNED: &str = "unassigned";
 
@@ -33,6 +34,8 @@ const CODE_ORDER: [&str; 6] = [
 pub(super) const MAX_REASONS: usize = 50;
 /// How long a RUNNING connector instance may take to generate its tasks.
 const TASK_GENERATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a verdict may be partial before the missing evidence counts as a reason.
+pub(super) const PARTIAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a backfill request may keep its connector stopped.
 const BACKFILL_TIMEOUT_MS: u64 = 15_000;
 
@@ -51,6 +54,10 @@ pub(super) struct Evidence<'a> {
     pub(super) conflicts: Vec<HealthReason>,
     /// The reasons for known loss, verifications, a delayed backfill request and the other end of an ordered copy.
     pub(super) stored: Vec<HealthReason>,
+    /// Whether the sink of an ordered copy has yet to report on its source's last resync.
+    pub(super) awaits_resync_report: bool,
+    /// When the verdict became partial, if that was at least [`PARTIAL_TIMEOUT`] ago.
+    pub(super) overdue_since_ms: Option<u64>,
     pub(super) now: Instant,
 }
 
@@ -67,8 +74,13 @@ pub(super) fn verdict(evidence: Evidence<'_>) -> ConnectorHealth {
         .zip(&evidence.tasks)
         .map(|(number, task)| (Some(number), task));
     for (task, unit) in std::iter::once((None, &evidence.instance)).chain(tasks) {
-        let own = evidence.unit_reasons(unit, task.is_some());
-        is_partial |= evidence.awaits_report(unit, &own);
+        let mut own = evidence.unit_reasons(unit, task.is_some());
+        if evidence.awaits_report(unit, &own) {
+            is_partial = true;
+            if !has_problem(&own) {
+                own.extend(evidence.missing_report(unit));
+            }
+        }
         reasons.extend(own.into_iter().map(|reason| HealthReason {
             tasks: task.into_iter().collect(),
             ..reason
@@ -82,9 +94,15 @@ pub(super) fn verdict(evidence: Evidence<'_>) -> ConnectorHealth {
         Some(_) | None => {}
     }
 
+    let unreported_resync = evidence.unreported_resync();
     reasons.extend(evidence.last_run());
     reasons.extend(evidence.conflicts);
     reasons.extend(evidence.stored);
+    if evidence.awaits_resync_report && !has_problem(&reasons) {
+        is_partial = true;
+        reasons.extend(unreported_resync);
+    }
+
     promote_unresolved_references(&mut reasons);
     let reasons = sorted(merge_reasons(reasons));
 
@@ -98,6 +116,7 @@ pub(super) fn verdict(evidence: Evidence<'_>) -> ConnectorHealth {
         verdict: verdict.into(),
         reasons,
         is_partial,
+        starting: Vec::new(),
     }
 }
 
@@ -170,6 +189,47 @@ impl Evidence<'_> {
         }
         let is_starting = matches!(unit.state(), UnitState::Unassigned | UnitState::Restarting);
         unit.observed.findings.is_none() || (is_starting && !has_problem(known))
+    }
+
+    /// The reason for a unit that has awaited a report for too long.
+    fn missing_report(&self, unit: &UnitEvidence<'_>) -> Option<HealthReason> {
+        let Some(holder) = &unit.unit.holder else {
+            let fix = "check with `kcctl describe worker` that its previous worker has stopped it, and that another is LIVE";
+            return self.overdue("it has been waiting for a worker", fix);
+        };
+
+        let worker = &holder.worker;
+        let fix =
+            format!("look for errors in the log of worker \"{worker}\", and restart the worker if it hangs");
+        if unit.observed.findings.is_some() {
+            self.overdue("it has been starting", fix)
+        } else {
+            self.overdue(&format!("worker \"{worker}\" has not reported its health"), fix)
+        }
+    }
+
+    fn unreported_resync(&self) -> Option<HealthReason> {
+        self.overdue_since_ms?;
+        let fix = format!(
+            "look for errors in `kcctl logs {}`",
+            shell_word(self.name.as_str())
+        );
+        self.overdue("the sink has not reported on the last resync", fix)
+    }
+
+    /// Turns missing evidence into a reason, once the verdict has been partial for too long.
+    fn overdue(&self, what: &str, fix: impl Into<String>) -> Option<HealthReason> {
+        let since_ms = self.overdue_since_ms?;
+        let severity = if self.should_run() {
+            Severity::Degraded
+        } else {
+            Severity::Notice
+        };
+        let message = format!("{what} for over {} seconds", PARTIAL_TIMEOUT.as_secs());
+        Some(HealthReason {
+            since_ms: Some(since_ms.cast_signed()),
+            ..reason(NO_PROGRESS, severity, message, fix)
+        })
     }
 
     fn unassigned(&self, unit: &UnitEvidence<'_>) -> Option<HealthReason> {
@@ -297,7 +357,7 @@ pub(super) fn delayed_backfill(
             shell_word(name.as_str())
         );
         reason(
-            "no-progress",
+            NO_PROGRESS,
             Severity::Degraded,
             "the connector is still stopped for a backfill request",
             fix,

@@ -1,7 +1,7 @@
 //! Separates the state that a user wants from the target state that schedules and runs set. Tools that enforce a
 //! declared state can then do so without starting or cancelling runs.
 
-use towpath_state::{Connector, RunChange, RunStep, TargetUpdate};
+use towpath_state::{Change, ClusterState, Connector, Origin, RunChange, RunStep, TargetUpdate};
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 
 use super::settings_of;
@@ -100,6 +100,24 @@ impl TargetChange {
     }
 }
 
+/// Stops a connector in a state that no node runs yet. A stopped connector's schedule still starts runs, so such a
+/// connector is then paused.
+pub(crate) fn stop_until_resumed(state: &mut ClusterState, name: &ConnectorName, origin: &Origin) {
+    for target in [TargetState::Stopped, TargetState::Paused] {
+        let connector = state.connector(name.as_str()).expect("a listed connector exists");
+        if target == TargetState::Paused && !has_schedule(&connector.config) {
+            return;
+        }
+
+        let change = TargetChange::by_user(connector, target, Repetition::Forced);
+        let update = change
+            .expect("a forced change takes effect")
+            .into_update(name.clone(), Vec::new());
+        let outcome = state.apply_from(&Change::SetTargetState(update), Some(origin));
+        outcome.expect("any connector can be stopped or paused");
+    }
+}
+
 pub(super) fn run_changes(connector: &ConnectorName, steps: Vec<RunStep>) -> Vec<RunChange> {
     let change = |step| RunChange {
         connector: connector.clone(),
@@ -108,6 +126,6 @@ pub(super) fn run_changes(connector: &ConnectorName, steps: Vec<RunStep>) -> Vec
     steps.into_iter().map(change).collect()
 }
 
-pub(super) fn has_schedule(config: &ConnectorConfig) -> bool {
+pub(crate) fn has_schedule(config: &ConnectorConfig) -> bool {
     settings_of(config).is_ok_and(|settings| settings.schedule.is_some())
 }

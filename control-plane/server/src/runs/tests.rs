@@ -157,6 +157,29 @@ fn a_run_starts_exactly_once_across_leader_changes_and_daylight_saving_changes()
 }
 
 #[test]
+fn connector_that_is_restored_as_stopped_ends_its_run_and_starts_none_until_it_is_resumed() {
+    let mut cluster = Cluster::new("*/10 * * * *", "2026-01-01T00:05:00Z");
+    cluster.advance(10 * MINUTE, None);
+    assert_eq!(cluster.connector().target, TargetState::Running);
+
+    let origin = cluster.origin();
+    cluster.state = cluster.state.into_restored();
+    stop_until_resumed(&mut cluster.state, &cluster.name, &origin);
+    cluster.advance(HOUR, Some(RunOutcome::Succeeded));
+    let results = cluster
+        .runs()
+        .recent
+        .iter()
+        .map(|run| run.result.as_ref().unwrap().outcome);
+    assert_eq!(Vec::from_iter(results), [RunOutcome::Cancelled]);
+    assert_eq!(cluster.connector().target, TargetState::Paused);
+
+    cluster.set_target(TargetState::Running);
+    cluster.advance(HOUR, Some(RunOutcome::Succeeded));
+    assert!(cluster.runs().succeeded > 0);
+}
+
+#[test]
 fn missed_runs_collapse_into_one_run_that_a_restore_does_not_repeat() {
     let mut cluster = Cluster::new("*/10 * * * *", "2026-01-01T00:05:00Z");
     cluster.advance(10 * 24 * HOUR, Some(RunOutcome::Succeeded));

@@ -237,6 +237,15 @@ impl Directory {
         live.is_some_and(|live| live.process.as_ref().is_some_and(|other| other != process))
     }
 
+    /// Returns the distinct tags with which the connected workers mark their members of consumer groups.
+    pub(super) fn member_tags(&self) -> Vec<String> {
+        let entries = self.lock();
+        let sessions = entries.workers.values().filter_map(|entry| entry.live.as_ref());
+        let tags = sessions.map(|live| &live.offer.member_tag);
+        let tags: BTreeSet<_> = tags.filter(|tag| !tag.is_empty()).collect();
+        tags.into_iter().cloned().collect()
+    }
+
     /// Adds a session, ending any older session of the same worker.
     pub(super) fn open(&self, session: &Arc<LiveSession>) {
         let entry = Entry {

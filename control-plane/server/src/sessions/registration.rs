@@ -56,6 +56,8 @@ pub(crate) struct Offer {
     pub(super) ports: Vec<WorkerPort>,
     /// The worker's `group.id`. Empty for a standalone worker.
     pub(super) group_id: String,
+    /// How the worker marks its members of consumer groups. Empty for release 0.1.7.
+    pub(super) member_tag: String,
     /// The worker's `status.failed.after.ms`, if it is enabled.
     pub(crate) failed_after: Option<Duration>,
 }
@@ -139,6 +141,7 @@ pub(crate) fn read(
             load_failures: register.load_failures.into_iter().collect(),
             protocol,
             group_id: register.group_id,
+            member_tag: register.member_tag,
             failed_after: register.failed_after_ms.map(Duration::from_millis),
             ports: register
                 .ports

@@ -389,6 +389,9 @@ async fn answer_heartbeat(
         tracing::debug!(worker = %session.reporter.worker, sequence, "heartbeat not answered: another node may lead");
         return Ok(());
     }
-    let ack = ToWorker::HeartbeatAck(v1::HeartbeatAck { sequence });
+    let ack = ToWorker::HeartbeatAck(v1::HeartbeatAck {
+        sequence,
+        member_tags: sessions.directory.member_tags(),
+    });
     session.send(ack).await.map_err(|_| SessionEnd::Closed)
 }

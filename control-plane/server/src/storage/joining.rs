@@ -88,7 +88,7 @@ impl JoinSupport for Joining {
 
         if let Some(restore) = &self.restore {
             tracing::warn!(
-                backup = %restore.backup.display(),
+                backup = %restore.backup.file.display(),
                 "the backup is not restored, because other nodes have state; to restore it, empty every node's data \
                  directory"
             );

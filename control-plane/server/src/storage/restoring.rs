@@ -9,29 +9,33 @@ use std::path::{Path, PathBuf};
 use ring::digest::{SHA256, digest};
 use towpath_state::ClusterState;
 
+use super::listing::state_of;
+use crate::clock::automatic_origin;
+use crate::config::Backup;
+use crate::runs::stop_until_resumed;
 use crate::startup::RestoreError;
 
 const CHECKSUM_FILE: &str = "backup.sha256";
 
 #[derive(Debug)]
 pub(super) struct Restore {
-    pub(super) backup: PathBuf,
+    pub(super) backup: Backup,
     data_dir: PathBuf,
 }
 
 impl Restore {
     /// Checks the setting at startup. Returns `None` if the node has state, and so restores nothing.
     pub(super) async fn check(
-        backup: &Path,
+        backup: &Backup,
         data_dir: &Path,
         is_empty: bool,
     ) -> Result<Option<Self>, RestoreError> {
         let restore = Self {
-            backup: backup.to_owned(),
+            backup: backup.clone(),
             data_dir: data_dir.to_owned(),
         };
         // The file may be uploaded later, or have been deleted since.
-        let file = tokio::fs::read(backup).await.ok();
+        let file = tokio::fs::read(&backup.file).await.ok();
 
         if is_empty {
             // Record it now, because the node may join a running group instead.
@@ -47,7 +51,7 @@ impl Restore {
             return Err(RestoreError::NotEmpty { data_dir });
         }
         tracing::info!(
-            backup = %backup.display(),
+            backup = %backup.file.display(),
             "the backup is not restored, because this node has state; to restore it, empty every node's data directory"
         );
         Ok(None)
@@ -55,7 +59,7 @@ impl Restore {
 
     /// Validates the whole file, and returns the new group's state.
     pub(super) async fn read(&self) -> Result<ClusterState, RestoreError> {
-        let backup = &self.backup;
+        let backup = &self.backup.file;
         let file = tokio::fs::read(backup)
             .await
             .map_err(|source| RestoreError::Read {
@@ -68,10 +72,19 @@ impl Restore {
         })?;
         self.record(&file).await?;
 
-        let state = state.into_restored();
+        let mut state = state.into_restored();
+        let stopped = self.backup.stops_connectors;
+        for name in Vec::from_iter(state.list().cloned()) {
+            let saved = state.connector(name.as_str()).map(state_of).unwrap_or_default();
+            tracing::info!(connector = %name, state = %saved, "connector in the backup");
+            if stopped {
+                stop_until_resumed(&mut state, &name, &automatic_origin());
+            }
+        }
+
         let connectors = state.list().len();
         let revision = state.revision();
-        tracing::info!(backup = %backup.display(), connectors, %revision, "starting a new group from a backup");
+        tracing::info!(backup = %backup.display(), connectors, stopped, %revision, "starting a new group from a backup");
         Ok(state)
     }
 
@@ -102,7 +115,11 @@ mod tests {
     async fn node_with_state_ignores_the_backup_that_it_started_with_and_refuses_another() {
         let dir = tempfile::tempdir().unwrap();
         let backup = dir.path().join("towpath.backup");
-        let check = async |is_empty| Restore::check(&backup, dir.path(), is_empty).await;
+        let setting = Backup {
+            file: backup.clone(),
+            stops_connectors: false,
+        };
+        let check = async |is_empty| Restore::check(&setting, dir.path(), is_empty).await;
 
         // The file arrives after the first start.
         let restore = check(true).await.unwrap().unwrap();

@@ -7,6 +7,7 @@ mod load_history;
 mod pipelines;
 mod provider;
 mod sessions;
+pub(crate) mod shadows;
 mod tenants;
 mod verdicts;
 mod verifications;

@@ -374,6 +374,7 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
                 ..script::validate(&config)
             })
         }
+        v1::worker_request::Request::Shadow(question) => crate::guarded::shadows::differs(question),
         v1::worker_request::Request::ReadClaims(question) => crate::conflicts::read_claims(question),
         v1::worker_request::Request::GroupOffsets(_) => {
             v1::worker_answer::Answer::Offsets(v1::OffsetsAnswer {
@@ -408,6 +409,7 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
         | v1::worker_request::Request::RequestCommit(_)
         | v1::worker_request::Request::RepairRows(_)
         | v1::worker_request::Request::CleanUp(_)
+        | v1::worker_request::Request::PreparePlugins(_)
         | v1::worker_request::Request::CheckBacklog(_) => script::unknown(),
         _ if !shared.knows_monitoring => script::unknown(),
         v1::worker_request::Request::ReadLog(question) => {

@@ -195,6 +195,7 @@ fn about_connector(change: &Change, effect: &Effect, origin: &Origin) -> Option<
         | Change::ResetTopics { .. }
         | Change::SetLoggerLevel { .. }
         | Change::UseJoinToken { .. }
+        | Change::MarkReplayed(_)
         | Change::RaiseProtocol { .. }
         | Change::SetPin { .. }
         | Change::SetIdentity(_)

@@ -163,6 +163,10 @@ impl ClusterState {
                 Ok(self.set_logger_level(logger, *level, *at_ms))
             }
             Change::RaiseProtocol { to } => Ok(self.raise_protocol(*to)),
+            Change::MarkReplayed(mark) => {
+                self.mark_replayed(mark);
+                Ok(Effect::NOTHING)
+            }
             Change::SetIdentity(identity) => {
                 self.tables.identity.update(identity);
                 Ok(Effect::NOTHING)

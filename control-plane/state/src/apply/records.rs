@@ -60,6 +60,7 @@ impl ClusterState {
             | Change::ResetTopics { .. }
             | Change::SetLoggerLevel { .. }
             | Change::UseJoinToken { .. }
+            | Change::MarkReplayed(_)
             | Change::RaiseProtocol { .. }
             | Change::SetPin { .. }
             | Change::SetIdentity(_) => {}

@@ -11,6 +11,9 @@ use super::report::{Checked, Report, evaluate};
 
 /// The key for whether a failed connector or task restarts: `on-failure` (default), or `none` as in Kafka Connect.
 pub const RESTART_POLICY: &str = "restart.policy";
+/// The key for whether a connector waits while it is active elsewhere: `exclusive` (default), or `shared` as in Kafka
+/// Connect.
+pub const OWNERSHIP_POLICY: &str = "ownership.policy";
 /// The key that enables record tracing. If `false`, the connector's record headers are left unchanged.
 pub const TRACING: &str = "tracing.enable";
 /// The key for the fraction of a source's records that start a trace.
@@ -34,7 +37,7 @@ pub(super) fn keys() -> Vec<ConfigKey> {
         .collect()
 }
 
-fn general_keys() -> [ConfigKey; 10] {
+fn general_keys() -> [ConfigKey; 11] {
     [
         ConfigKey::string(WORKER_SELECTOR)
             .default_null()
@@ -44,6 +47,16 @@ fn general_keys() -> [ConfigKey; 10] {
             .doc(
                 "Restricts the connector and its tasks to workers whose `worker.labels` match: zone=a, zone!=a or \
                  zone in (a,b). Comma-separated conditions must all match. By default, any worker may run them.",
+            ),
+        ConfigKey::string(OWNERSHIP_POLICY)
+            .default("exclusive")
+            .valid(Validator::OneOf(&["exclusive", "shared"]))
+            .low()
+            .shown("Placement", 2, Width::Short, "Ownership policy")
+            .doc(
+                "`exclusive`: the connector does not start while Kafka Connect runs a connector of the same name, or \
+                 while a sink's consumer group has members outside this cluster. `shared`: it starts anyway, and a \
+                 sink shares its partitions with those members.",
             ),
         ConfigKey::string(RESTART_POLICY)
             .default("on-failure")

@@ -8,7 +8,6 @@ mod java_converters;
 mod keys;
 mod mirror;
 mod runs;
-mod spelling;
 
 use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, PluginKind};

@@ -57,7 +57,15 @@ impl Validator {
                 _ => Ok(()),
             },
             (Self::OneOf(allowed), ConfigValue::String(text)) if allowed.contains(&text.as_str()) => Ok(()),
-            (Self::OneOf(allowed), _) => bad(format!("String must be one of: {}", allowed.join(", "))),
+            (Self::OneOf(allowed), _) => {
+                // An empty string stands for a key that is not set, so it is no choice to offer.
+                let choices: Vec<_> = allowed
+                    .iter()
+                    .copied()
+                    .filter(|choice| !choice.is_empty())
+                    .collect();
+                bad(format!("String must be one of: {}", choices.join(", ")))
+            }
             (Self::OneOfIgnoreCase(allowed), ConfigValue::String(text))
                 if allowed.iter().any(|a| a.eq_ignore_ascii_case(text)) =>
             {

@@ -10,6 +10,7 @@ mod rotation;
 mod sink;
 mod source;
 mod text_file;
+mod validation;
 
 pub use sink::{FileStreamSinkConnector, FileStreamSinkTask};
 pub use source::{FileStreamSourceConnector, FileStreamSourceTask};

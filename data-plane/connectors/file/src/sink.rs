@@ -1,14 +1,15 @@
 //! FileStreamSink: appends each record's value to a file as one line of text. Keys and headers are not written.
 
 use async_trait::async_trait;
+use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::data::java_text;
 use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConnectorContext, ConnectorError, Result, SinkConnector, SinkRecord,
     SinkTask, SinkTaskContext, TopicPartition, TopicPartitionOffsets, Value,
 };
 
-use crate::FILE;
 use crate::output::Output;
+use crate::{FILE, validation};
 
 /// The buffer is written once it reaches this size. A typical batch needs only one write.
 const WRITE_BLOCK: usize = 4 * 1024 * 1024;
@@ -38,6 +39,14 @@ impl SinkConnector for FileStreamSinkConnector {
 
     async fn task_configs(&mut self, max_tasks: usize) -> Result<Vec<ConfigMap>> {
         Ok(vec![self.config.clone(); max_tasks])
+    }
+
+    async fn validate_with_warnings(
+        &self,
+        config: &ConfigMap,
+        _results: &mut Vec<KeyResult>,
+    ) -> Vec<ConfigWarning> {
+        validation::warnings(config).await
     }
 
     async fn alter_offsets(

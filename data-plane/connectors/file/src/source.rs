@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use towpath_connect::config_def::Validator;
+use towpath_connect::config_def::{ConfigWarning, KeyResult, Validator};
+use towpath_connect::source::Shadowing;
 use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, Finding,
     OffsetMap, OffsetValue, Result, SourceConnector, SourceRecord, SourceTask, SourceTaskContext,
 };
 use towpath_connector_kit::key::{DefineAll, int, optional};
 
-use crate::FILE;
 use crate::reader::{FILENAME_FIELD, FINGERPRINT_FIELD, Job, POSITION_FIELD, Reader};
 use crate::text_file::Checkpoint;
+use crate::{FILE, validation};
 
 const TOPIC: &str = "topic";
 const BATCH_SIZE: &str = "batch.size";
@@ -58,6 +59,14 @@ impl SourceConnector for FileStreamSourceConnector {
         Ok(vec![self.config.clone()])
     }
 
+    async fn validate_with_warnings(
+        &self,
+        config: &ConfigMap,
+        _results: &mut Vec<KeyResult>,
+    ) -> Vec<ConfigWarning> {
+        validation::warnings(config).await
+    }
+
     fn exactly_once_support(&self, config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
         // Exactly-once requires a file, because no offsets are stored for standard input.
         let has_file = config.get(FILE).is_some_and(|file| !file.trim().is_empty());
@@ -85,6 +94,22 @@ impl SourceConnector for FileStreamSourceConnector {
             }
         }
         Ok(true)
+    }
+
+    fn shadowing(&self, config: &ConfigMap) -> Result<Option<Shadowing>> {
+        let Some(file) = file_of(config)? else {
+            return Err(ConnectorError::config("the standard input can be read only once"));
+        };
+        // Refuse a pipe, because its lines would be missing in the running connector.
+        if !std::fs::metadata(&file).is_ok_and(|found| found.is_file()) {
+            return Err(ConnectorError::config(format!(
+                "`{file}` is not a regular file on this worker; choose a worker that has it with `worker.selector`"
+            )));
+        }
+        Ok(Some(Shadowing {
+            config: config.clone(),
+            resumes: true,
+        }))
     }
 
     async fn stop(&mut self) {}

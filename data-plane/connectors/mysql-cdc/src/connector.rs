@@ -2,10 +2,11 @@
 
 use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
-use towpath_cdc::{CaptureTask, Polls};
+use towpath_cdc::{CaptureTask, Polls, shadow};
 use towpath_connect::config_def::{Claim, ConfigWarning, KeyResult};
 use towpath_connect::copy::check::SourcePreparation;
 use towpath_connect::copy::{CopyExtension, CopyReader};
+use towpath_connect::source::Shadowing;
 use towpath_connect::verify::RowReader;
 use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
@@ -85,6 +86,16 @@ impl SourceConnector for BinlogConnector {
 
     async fn row_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn RowReader>>> {
         Box::pin(row_reader::open(self.class, config)).await.map(Some)
+    }
+
+    fn shadowing(&self, config: &ConfigMap) -> Result<Option<Shadowing>> {
+        let mut shadowing = shadow::shadowing(config, &Settings::parse(self.class, config)?.common)?;
+        towpath_mysql_history::keep_in_memory(&mut shadowing.config);
+        // The server disconnects a replica when another one uses its ID.
+        shadowing
+            .config
+            .insert("database.server.id", shadow::reader_id().to_string());
+        Ok(Some(shadowing))
     }
 
     fn copy(&self) -> &dyn CopyExtension {

@@ -2,11 +2,12 @@
 
 use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
-use towpath_cdc::{CaptureTask, Polls};
+use towpath_cdc::{CaptureTask, Polls, shadow};
 use towpath_connect::config_def::{Claim, ConfigWarning, KeyResult};
 use towpath_connect::copy::check::SourcePreparation;
 use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::resource::CreatedResource;
+use towpath_connect::source::Shadowing;
 use towpath_connect::verify::RowReader;
 use towpath_connect::{
     ConfigDef, ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector,
@@ -90,6 +91,17 @@ impl SourceConnector for PostgresConnector {
 
     async fn row_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn RowReader>>> {
         Box::pin(row_reader::open(config)).await.map(Some)
+    }
+
+    fn shadowing(&self, config: &ConfigMap) -> Result<Option<Shadowing>> {
+        let mut shadowing = shadow::shadowing(config, &Settings::parse(config)?.common)?;
+        let config = &mut shadowing.config;
+        config.remove("replica.identity.autoset.values");
+        config.insert("publication.autocreate.mode", "disabled");
+        config.insert("slot.name", format!("towpath_shadow_{}", shadow::reader_id()));
+        config.insert("slot.drop.on.stop", "false");
+        config.insert("lsn.flush.mode", "connector");
+        Ok(Some(shadowing))
     }
 
     fn copy(&self) -> &dyn CopyExtension {

@@ -56,6 +56,8 @@ pub(crate) struct SlotSettings {
     pub(crate) name: String,
     pub(crate) is_dropped_on_stop: bool,
     pub(crate) is_failover: bool,
+    /// Whether the slot ends with the connection that creates it, as a shadow's does. No key sets this.
+    pub(crate) is_temporary: bool,
     /// Whether the connector advances the slot.
     pub(crate) is_confirmed: bool,
     pub(crate) when_ahead: WhenAhead,
@@ -291,6 +293,7 @@ impl SlotSettings {
             name: name.to_owned(),
             is_dropped_on_stop: values.flag("slot.drop.on.stop"),
             is_failover: values.flag("slot.failover"),
+            is_temporary: false,
             is_confirmed: match values.untrimmed("lsn.flush.mode") {
                 Some(_) => !values.is("lsn.flush.mode", "manual"),
                 None => values.flag("flush.lsn.source"),

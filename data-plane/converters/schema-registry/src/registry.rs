@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::api::{Api, SchemaResponse};
@@ -18,6 +19,9 @@ use crate::scratch::ScratchRegistry;
 use crate::settings::{Settings, WriteWith};
 use crate::subject::{Strategy, side};
 use crate::wire::SchemaId;
+
+/// The pause between the lookups of a schema that another writer is expected to register.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A registry lookup that a conversion needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -110,11 +114,7 @@ impl Registry {
             }
         }
 
-        let artifacts = Artifacts {
-            client: self.api.client(),
-            settings: &self.settings,
-            format: &self.format,
-        };
+        let artifacts = self.artifacts();
         match request {
             LookupRequest::Write {
                 topic,
@@ -126,6 +126,45 @@ impl Registry {
             },
             LookupRequest::Read { topic, id } => self.read_with(topic, *id).await,
             LookupRequest::ReadArtifact { topic, id } => artifacts.for_reading(topic, *id).await,
+        }
+    }
+
+    fn artifacts(&self) -> Artifacts<'_> {
+        Artifacts {
+            client: self.api.client(),
+            settings: &self.settings,
+            format: &self.format,
+        }
+    }
+
+    /// Looks a schema up in the real registry, and waits up to `patience` for another writer to register it.
+    async fn await_registered(
+        &self,
+        topic: &Arc<str>,
+        record_name: Option<&str>,
+        own: &Arc<SchemaText>,
+        patience: Duration,
+    ) -> Result<Option<Arc<KnownSchema>>, RegistryError> {
+        let deadline = Instant::now() + patience;
+        loop {
+            let found = match self.apicurio {
+                Some(format) => self
+                    .artifacts()
+                    .find_registered(format, topic, own)
+                    .await
+                    .map(Arc::new),
+                None => {
+                    let subject = self.subject(topic, record_name).await?;
+                    self.select_schema(&subject, own, &WriteWith::Known).await
+                }
+            };
+            match found {
+                Err(error) if error.is_missing() && Instant::now() < deadline => {
+                    sleep(RECHECK_INTERVAL).await
+                }
+                Err(error) if error.is_missing() => return Ok(None),
+                found => return found.map(Some),
+            }
         }
     }
 
@@ -142,13 +181,21 @@ impl Registry {
             ttl: None,
         };
         let (topic, id) = match request {
-            LookupRequest::Write { schema, .. } => {
-                return match self.settings.write_with {
-                    WriteWith::Registered | WriteWith::Known => {
-                        Ok(Some(result(scratch.register(schema)?, None)))
+            LookupRequest::Write {
+                topic,
+                record_name,
+                schema,
+            } => {
+                if !matches!(self.settings.write_with, WriteWith::Registered | WriteWith::Known) {
+                    return Ok(None);
+                }
+                if let Some(patience) = scratch.patience() {
+                    let real = self.await_registered(topic, record_name.as_deref(), schema, patience);
+                    if let Some(real) = real.await.map_err(RegistryError::into_blocking)? {
+                        return Ok(Some(result(Arc::unwrap_or_clone(real), None)));
                     }
-                    WriteWith::Fixed { .. } | WriteWith::Latest { .. } | WriteWith::LatestWith(_) => Ok(None),
-                };
+                }
+                return Ok(Some(result(scratch.register(schema)?, None)));
             }
             LookupRequest::Read { topic, id } => (topic, *id),
             LookupRequest::ReadArtifact { id, .. } => {
@@ -203,7 +250,7 @@ impl Registry {
             WriteWith::LatestWith(_) => "Error retrieving latest with metadata".to_owned(),
         };
         let schema = self
-            .select_schema(&subject, schema)
+            .select_schema(&subject, schema, &self.settings.write_with)
             .await
             .map_err(|error| LookupError {
                 attempt: Some(format!("{doing} under subject \"{subject}\"")),
@@ -219,14 +266,15 @@ impl Registry {
         })
     }
 
-    /// Returns the registered schema that the settings select for values of `own`.
+    /// Returns the registered schema that `write_with` selects for values of `own`.
     async fn select_schema(
         &self,
         subject: &str,
         own: &Arc<SchemaText>,
+        write_with: &WriteWith,
     ) -> Result<Arc<KnownSchema>, RegistryError> {
         let normalize = self.settings.normalize;
-        let (mut described, text, strict) = match &self.settings.write_with {
+        let (mut described, text, strict) = match write_with {
             WriteWith::Registered => {
                 let described = self.api.register(subject, own, normalize).await?;
                 // Use the registry's normalized text. It may reorder the definitions, and messages must follow the new

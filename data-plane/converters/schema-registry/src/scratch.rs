@@ -1,6 +1,7 @@
 //! An in-memory registry for converters whose output never reaches Kafka, such as those of a verification.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use indexmap::IndexSet;
 use uuid::Uuid;
@@ -26,9 +27,38 @@ tokio::task_local! {
 ///
 /// IDs count down from `i32::MAX`, because a real registry's IDs count up.
 #[derive(Clone, Debug, Default)]
-pub struct ScratchRegistry(Arc<Mutex<IndexSet<Arc<SchemaText>>>>);
+pub struct ScratchRegistry {
+    schemas: Arc<Mutex<IndexSet<Arc<SchemaText>>>>,
+    /// See [`Self::beside_a_writer`].
+    writer_lag: Option<Duration>,
+}
 
 impl ScratchRegistry {
+    /// Creates a registry for converters that imitate another writer, which is at most `lag` behind. They use the real
+    /// registry's ID for each schema that the writer has registered, so that both write the same bytes.
+    pub fn beside_a_writer(lag: Duration) -> Self {
+        Self {
+            schemas: Arc::default(),
+            writer_lag: Some(lag),
+        }
+    }
+
+    /// Whether `id` can be from a scratch registry.
+    pub fn may_have_assigned(id: i32) -> bool {
+        id > i32::MAX - MAX_SCHEMAS
+    }
+
+    /// How long to wait for a schema to appear in the real registry, or `None` if that is not asked. Nothing is awaited
+    /// once a schema has not appeared, because the writer's schemas are then known to differ.
+    pub(crate) fn patience(&self) -> Option<Duration> {
+        let lag = self.writer_lag?;
+        Some(if self.lock().is_empty() {
+            lag
+        } else {
+            Duration::ZERO
+        })
+    }
+
     /// Calls `create`. The converters that it creates, including delegates, use this registry for as long as they live.
     pub fn attach<R>(&self, create: impl FnOnce() -> R) -> R {
         CURRENT.sync_scope(self.clone(), create)
@@ -60,7 +90,7 @@ impl ScratchRegistry {
     }
 
     fn lock(&self) -> MutexGuard<'_, IndexSet<Arc<SchemaText>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.schemas.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

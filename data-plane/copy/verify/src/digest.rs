@@ -67,14 +67,16 @@ pub(crate) fn column_id(name: &str) -> ColumnId {
     ColumnId::from_le_bytes([a, b, c, d])
 }
 
+/// Computes digests, with buffers that it reuses.
 #[derive(Debug, Default)]
-pub(crate) struct Digester {
+pub struct Digester {
     buffer: Vec<u8>,
     digits: String,
 }
 
 impl Digester {
-    pub(crate) fn cell(&mut self, value: &Value) -> u64 {
+    /// Returns the digest of a value. Numbers may differ in width and scale, and maps in order.
+    pub fn cell(&mut self, value: &Value) -> u64 {
         let digest = match value {
             Value::Null => return NULL,
             // Hash text directly, so that long text is not copied.

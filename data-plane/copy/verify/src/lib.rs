@@ -41,6 +41,7 @@ use towpath_connect::error::Chain;
 use towpath_wire::v1;
 
 use self::context::{Context, Outcome, Stop};
+pub use self::digest::Digester;
 use self::effect::View;
 pub use self::host::{CopyReaders, Decoder, Encoder, Host, Origin, Side};
 use self::join::Join;

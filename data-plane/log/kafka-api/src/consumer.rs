@@ -23,6 +23,14 @@ pub struct CoordinatorOutage {
     pub has_lost_partitions: bool,
 }
 
+/// Measures a consumer's lag from another Tokio task, so it also works while the consumer is not polled.
+#[async_trait]
+pub trait LagProbe: Send + Sync {
+    /// Asks the brokers for the number of records that the consumer has not returned yet. Returns `None` if a broker does
+    /// not respond, or the consumer is closed.
+    async fn measure(&self) -> Option<u64>;
+}
+
 /// The consumer of one sink task, which is a member of the connector's consumer group.
 #[async_trait]
 pub trait GroupConsumer: Send {
@@ -217,6 +225,11 @@ pub trait GroupConsumer: Send {
     /// Returns the consumer lag in records as of the last few seconds, or `None` if it is unknown. Cheap enough to call
     /// once per batch.
     fn lag(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns `None` if [`Self::lag`] is always current.
+    fn lag_probe(&self) -> Option<Box<dyn LagProbe>> {
         None
     }
 

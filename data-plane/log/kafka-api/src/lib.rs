@@ -5,11 +5,13 @@ mod client_keys;
 mod consumer;
 mod headers;
 mod inputs;
+mod ownership;
 mod reader;
 mod statistics;
 mod transactions;
 
 use std::collections::HashMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -20,9 +22,10 @@ use towpath_connect::source::Position;
 use towpath_connect::{ConfigMap, TimestampType, Topic, TopicPartition, TopicPartitionOffsets};
 
 pub use client_keys::Client;
-pub use consumer::{CoordinatorOutage, GroupConsumer};
+pub use consumer::{CoordinatorOutage, GroupConsumer, LagProbe};
 pub use headers::RawHeaders;
 pub use inputs::{AssignedTopic, LossCause, LostRecords, SinkPosition, Subscription};
+pub use ownership::{ForeignMember, GroupMember, KafkaConnectState};
 pub use reader::{GroupReader, Mark, OffsetRanges, ReadAs, TopicReader};
 pub use statistics::{
     Batches, ClientStatistics, ConsumerStatistics, Count, LogUsage, NodeStatistics, PartitionStatistics,
@@ -75,6 +78,9 @@ pub struct ConnectionFailure {
     /// Whether a user must fix a certificate, credential or ACL before a retry can succeed.
     pub needs_user_action: bool,
 }
+
+/// See [`KafkaClients::key_partitioner`].
+pub type KeyPartitioner = fn(key: &[u8], partitions: NonZeroU32) -> i32;
 
 /// A record to produce to Kafka.
 #[derive(Clone, Debug)]
@@ -347,6 +353,35 @@ pub trait KafkaClients: Send + Sync {
         self.consumer(owner, subscription).await
     }
 
+    /// Returns a current member of a sink's group that is not a task of this cluster, without joining the group. `owner`
+    /// holds the connector's consumer overrides.
+    ///
+    /// # Errors
+    /// `Retriable` when a broker does not respond within a few seconds. Other errors when the group cannot be listed.
+    async fn foreign_member(&self, _owner: &ClientOwner) -> Result<Option<ForeignMember>, ClientError> {
+        Ok(None)
+    }
+
+    /// Returns the tag by which other workers recognize this worker's members of consumer groups.
+    fn member_tag(&self) -> String {
+        String::new()
+    }
+
+    /// Makes the members with these tags count as tasks of this cluster.
+    fn add_member_tags(&self, _tags: Vec<String>) {}
+
+    /// Returns a connector's state in Kafka Connect, from requests that began at `since` or later.
+    ///
+    /// # Errors
+    /// `Retriable` when a broker does not respond within a few seconds. Other errors when an ACL is missing.
+    async fn kafka_connect_state(
+        &self,
+        _connector: &str,
+        _since: Instant,
+    ) -> Result<KafkaConnectState, ClientError> {
+        Ok(KafkaConnectState::Inactive)
+    }
+
     /// Creates a reader for a connector's topics. `owner` holds the consumer or producer overrides, as `client`
     /// selects.
     ///
@@ -356,6 +391,12 @@ pub trait KafkaClients: Send + Sync {
         Err(ClientError::Fatal(
             "these Kafka clients do not support reading without a consumer group".to_owned(),
         ))
+    }
+
+    /// Returns the function by which a producer with these overrides chooses the partition of a key, given the number
+    /// of partitions. `None` if the partition does not depend on the key alone.
+    fn key_partitioner(&self, _owner: &ClientOwner) -> Option<KeyPartitioner> {
+        None
     }
 
     /// The id of the cluster.

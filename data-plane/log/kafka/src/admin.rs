@@ -1,5 +1,6 @@
 //! Admin operations on a Kafka cluster.
 
+mod members;
 mod probe;
 mod shared;
 
@@ -23,6 +24,7 @@ use towpath_librdkafka::{
     describe_topics_with,
 };
 
+pub(crate) use self::members::MemberListings;
 pub(crate) use self::probe::Probe;
 pub(crate) use self::shared::SharedAdmins;
 use self::shared::{Deletion, KafkaAdmin};
@@ -34,6 +36,9 @@ use crate::subscription::DESCRIBE_TIMEOUT;
 pub(crate) const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
 /// The first and the longest interval between metadata checks for a newly created topic.
 const NEW_TOPIC_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+
+/// The start of the cluster ID of librdkafka's mock broker.
+const MOCK_CLUSTER: &str = "mockCluster";
 
 const NO_CREATION: &str =
     "the broker does not support CreateTopics, so the topic must be created by other means";
@@ -150,7 +155,7 @@ impl Admin {
         if !self
             .cluster_id()
             .await
-            .is_ok_and(|id| id.starts_with("mockCluster"))
+            .is_ok_and(|id| id.starts_with(MOCK_CLUSTER))
         {
             return Ok(false);
         }

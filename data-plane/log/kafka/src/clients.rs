@@ -3,17 +3,18 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Instant;
 
 use async_trait::async_trait;
 use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
-    Client, ClientError, ClientOwner, ClientSettings, ClientStatistics, CompactedTopic, GroupConsumer,
-    GroupReader, KafkaClients, NewTopic, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader,
-    TransactionalProducer,
+    Client, ClientError, ClientOwner, ClientSettings, ClientStatistics, CompactedTopic, ForeignMember,
+    GroupConsumer, GroupReader, KafkaClients, KafkaConnectState, KeyPartitioner, NewTopic, ReadAs,
+    RecordProducer, SinkGroup, Subscription, TopicReader, TransactionalProducer,
 };
 
-use crate::admin::{Admin, Probe, SharedAdmins};
+use crate::admin::{Admin, MemberListings, Probe, SharedAdmins};
 use crate::batches::BatchSizes;
 use crate::compacted;
 use crate::config::{self, Layer, Translated, Warning};
@@ -22,6 +23,7 @@ use crate::fetch_size::FetchSizes;
 use crate::group_reader::CommittedOffsets;
 use crate::groups::Group;
 use crate::isolation::Isolation;
+use crate::kafka_connect::{ClusterNames, KafkaConnect};
 use crate::membership::InstanceIds;
 use crate::outage::Outages;
 use crate::pool::ProducerPool;
@@ -37,6 +39,8 @@ const BOOTSTRAP_SERVERS: &str = "localhost:9092";
 /// Disables client telemetry (KIP-714) by default, because it takes more than half of a librdkafka client's memory.
 /// Users can enable it in the client settings. Towpath's own metrics are served on the worker's admin port.
 const NO_PUSH: (&str, &str) = ("enable.metrics.push", "false");
+
+const ADMIN_CLIENT_ID: (&str, &str) = ("client.id", "connector-adminclient");
 
 /// The worker setting that lets tasks share producers.
 const SHARING: &str = "task.producer.sharing.enable";
@@ -67,6 +71,9 @@ pub struct RdKafkaClients {
     /// Set if this factory inherits no settings from the worker.
     isolation: Option<Isolation>,
     instance_ids: Arc<InstanceIds>,
+    member_listings: MemberListings,
+    /// Created on first use. `None` if the worker configuration names no Kafka Connect cluster.
+    kafka_connect: OnceLock<Option<KafkaConnect>>,
     outages: Arc<Outages>,
     statistics: Arc<Statistics>,
     /// The shared admin clients. Each [`Admin`] holds a reference, so the reference count gives the number of `Admin`s.
@@ -96,6 +103,8 @@ impl RdKafkaClients {
             is_workers_own: false,
             isolation: None,
             instance_ids: Arc::new(InstanceIds::from_worker_config(&worker)),
+            member_listings: MemberListings::default(),
+            kafka_connect: OnceLock::new(),
             outages: Arc::new(Outages::new(&bootstrap_servers)),
             worker,
             bootstrap_servers,
@@ -132,7 +141,7 @@ impl RdKafkaClients {
                 settings: overrides,
             },
         ];
-        let translated = self.translate(Client::Admin, &[("client.id", "connector-adminclient")], &layers)?;
+        let translated = self.translate(Client::Admin, &[ADMIN_CLIENT_ID], &layers)?;
 
         // Skip the warnings that are reported elsewhere: validation reports those for a connector's overrides, and the
         // worker reports those for its unprefixed metrics keys.
@@ -170,14 +179,7 @@ impl RdKafkaClients {
 
     /// Returns a client for the group `name`. `topic` is the topic that it observes, or subscribes to if it joins.
     pub fn group(&self, name: &str, client_id: &str, topic: &str) -> Result<Group, ClientError> {
-        let owner = ClientOwner {
-            connector: "".into(),
-            task: 0,
-            overrides: [("group.id", name), ("client.id", client_id)]
-                .into_iter()
-                .collect(),
-        };
-        Group::new(&self.consumer_settings(&owner)?, topic)
+        Group::new(&self.group_settings(name, client_id)?, topic)
     }
 
     /// Returns the number of pooled producers. Tasks with equal settings share one.
@@ -298,6 +300,40 @@ impl RdKafkaClients {
             ("isolation.level", "read_committed"),
         ];
         self.translate(Client::Consumer, &defaults, &layers)
+    }
+
+    /// Returns an admin client with the brokers and credentials of a sink's consumer. The READ permission that the
+    /// consumer needs on its group includes DESCRIBE.
+    fn admin_with_consumers_login(&self, owner: &ClientOwner) -> Result<Admin, ClientError> {
+        let worker = own_settings(&self.worker.with_prefix("consumer."));
+        let overrides = own_settings(&owner.overrides);
+        let layers = [("consumer.", &worker), ("consumer.override.", &overrides)]
+            .map(|(prefix, settings)| Layer { prefix, settings });
+        let translated = self.translate(Client::Admin, &[ADMIN_CLIENT_ID], &layers)?;
+        Ok(Admin::new(translated, Arc::clone(&self.admins)))
+    }
+
+    fn group_settings(&self, name: &str, client_id: &str) -> Result<Translated, ClientError> {
+        let owner = ClientOwner {
+            connector: "".into(),
+            task: 0,
+            overrides: [("group.id", name), ("client.id", client_id)]
+                .into_iter()
+                .collect(),
+        };
+        self.consumer_settings(&owner)
+    }
+
+    fn kafka_connect(&self) -> Option<&KafkaConnect> {
+        let create = || {
+            let names = ClusterNames::from_worker_config(&self.worker)?;
+            // Ignore invalid client settings, which the worker reports itself.
+            let settings = self
+                .with_own_settings()
+                .group_settings(&names.group_id, "towpath-worker");
+            Some(KafkaConnect::new(names, settings.ok()?))
+        };
+        self.kafka_connect.get_or_init(create).as_ref()
     }
 
     /// Returns the `group.id` that a sink connector's consumers use.
@@ -471,12 +507,53 @@ impl KafkaClients for RdKafkaClients {
         )?))
     }
 
+    async fn foreign_member(&self, owner: &ClientOwner) -> Result<Option<ForeignMember>, ClientError> {
+        let settings = self.consumer_settings(owner)?.librdkafka;
+        let group = settings.get("group.id").unwrap_or_default();
+        let admin = self.admin_with_consumers_login(owner)?;
+        let members = self.member_listings.members(&admin, group).await?;
+
+        // Choose the lowest ID, so that repeated calls name the same member.
+        let foreign = members
+            .into_iter()
+            .filter(|member| self.instance_ids.is_foreign(member, &settings))
+            .min_by(|one, other| one.id.cmp(&other.id));
+        Ok(foreign.map(|member| ForeignMember {
+            group: group.to_owned(),
+            member,
+        }))
+    }
+
+    fn member_tag(&self) -> String {
+        self.instance_ids.tag().to_owned()
+    }
+
+    fn add_member_tags(&self, tags: Vec<String>) {
+        self.instance_ids.add_tags(tags);
+    }
+
+    async fn kafka_connect_state(
+        &self,
+        connector: &str,
+        since: Instant,
+    ) -> Result<KafkaConnectState, ClientError> {
+        match self.kafka_connect() {
+            Some(cluster) => cluster.state(connector, since).await,
+            None => Ok(KafkaConnectState::Inactive),
+        }
+    }
+
     fn reader(&self, owner: &ClientOwner, client: ReadAs) -> Result<Box<dyn TopicReader>, ClientError> {
         let translated = match client {
             ReadAs::Consumer => self.consumer_settings(owner)?,
             ReadAs::Producer | ReadAs::Verifier => self.consumer_with_producers_login(owner)?,
         };
         Ok(Box::new(Reader::new(translated, &owner.connector, client)?))
+    }
+
+    fn key_partitioner(&self, owner: &ClientOwner) -> Option<KeyPartitioner> {
+        let translated = self.task_client(Client::Producer, owner, &[]).ok()?;
+        towpath_librdkafka::key_partitioner(translated.librdkafka.get("partitioner"))
     }
 
     async fn cluster_id(&self) -> Result<String, ClientError> {

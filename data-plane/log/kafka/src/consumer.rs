@@ -12,6 +12,7 @@ mod failures;
 mod group;
 pub(crate) mod identities;
 mod joining;
+mod lag;
 mod ledger;
 mod losses;
 mod offsets;
@@ -31,7 +32,7 @@ use towpath_connect::sink::ConsumerGroup;
 use towpath_connect::{Finding, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
     AssignedTopic, BatchLimit, ClientError, ClientIdentity, ConnectionFailure, ConsumedRecord, ConsumerEvent,
-    CoordinatorOutage, GroupConsumer, LostRecords, SinkPosition, Subscription,
+    CoordinatorOutage, GroupConsumer, LagProbe, LostRecords, SinkPosition, Subscription,
 };
 use towpath_librdkafka::{BatchConsumer, ConsumerError, GroupEvent};
 
@@ -513,6 +514,13 @@ impl GroupConsumer for TaskConsumer {
 
     fn lag(&self) -> Option<u64> {
         Some(self.stats.lag()? + self.assignment.peeked_count() as u64)
+    }
+
+    fn lag_probe(&self) -> Option<Box<dyn LagProbe>> {
+        Some(Box::new(lag::Probe {
+            view: self.client.if_open()?.group_view(),
+            assignment: self.assignment.shared(),
+        }))
     }
 
     fn open_transactions(&self) -> Vec<(TopicPartition, i64)> {

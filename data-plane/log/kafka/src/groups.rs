@@ -8,10 +8,9 @@ use std::time::Duration;
 use rdkafka::TopicPartitionList;
 use rdkafka::consumer::Consumer as _;
 use rdkafka::error::{KafkaError, KafkaResult};
-use rdkafka::groups::GroupInfo;
 use rdkafka::metadata::MetadataTopic;
-use towpath_kafka_api::ClientError;
-use towpath_librdkafka::{ErrorCode, ResilientConsumer};
+use towpath_kafka_api::{ClientError, GroupMember};
+use towpath_librdkafka::{ErrorCode, ListedMember, ResilientConsumer, list_groups};
 
 use crate::admin::blocking;
 use crate::config::Translated;
@@ -23,16 +22,6 @@ const MAX_EVENTS_PER_POLL: usize = 1000;
 const HEARTBEAT_INTERVAL_MS: &str = "2000";
 /// How long leaving may delay a shutdown. A member that could not leave expires with its session.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A member of a group, as its coordinator knows it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupMember {
-    /// The member ID, which differs each time a process joins.
-    pub id: String,
-    pub client_id: String,
-    /// The address that the member connects from.
-    pub host: String,
-}
 
 /// A client for one group. It joins only on request, and never commits offsets.
 #[derive(Debug)]
@@ -81,16 +70,9 @@ impl Group {
             client.check_coordinator()?;
             // Use the group listing. DescribeConsumerGroups would ask only the coordinator, but librdkafka's
             // implementation of it rejects Kafka Connect's groups.
-            let list = client
-                .consumer
-                .fetch_group_list(Some(&client.group), REQUEST_TIMEOUT)?;
-            let members = list.groups().iter().flat_map(GroupInfo::members);
-            let members = members.map(|member| GroupMember {
-                id: member.id().to_owned(),
-                client_id: member.client_id().to_owned(),
-                host: member.client_host().trim_start_matches('/').to_owned(),
-            });
-            Ok(members.collect())
+            let list = list_groups(client.consumer.client(), Some(&client.group), REQUEST_TIMEOUT)?;
+            let members = list.groups.into_iter().flat_map(|(_, members)| members);
+            Ok(members.map(to_member).collect())
         })
         .await
     }
@@ -152,6 +134,14 @@ impl Group {
 
     fn not_joined(&self) -> String {
         format!("group \"{}\" could not be joined", self.0.group)
+    }
+}
+
+pub(crate) fn to_member(member: ListedMember) -> GroupMember {
+    GroupMember {
+        id: member.id,
+        client_id: member.client_id,
+        host: member.host.trim_start_matches('/').to_owned(),
     }
 }
 

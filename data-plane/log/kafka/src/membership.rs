@@ -5,10 +5,10 @@
 //! partitions at once, without a rebalance, and any earlier instance is fenced. A task that stops cleanly leaves the
 //! group, as in Kafka Connect, so that its partitions are reassigned at once.
 //!
-//! Another Connect cluster may run a connector of the same name. Its tasks get different instance ids, so the two
-//! connectors share the partitions.
+//! An instance id ends with a *tag* that is derived from the worker configuration. A broker starts a static member's ID
+//! with its instance id, so the tag shows which members of a group are this cluster's tasks.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use towpath_connect::ConfigMap;
-use towpath_kafka_api::ClientOwner;
+use towpath_kafka_api::{ClientOwner, GroupMember};
 
 use crate::config::Settings;
 
@@ -27,6 +27,10 @@ const MAX_LEN: usize = 249;
 const OF_CLUSTER: [&str; 2] = ["group.id", "control.plane.endpoints"];
 /// Settings that distinguish standalone processes on the same host.
 const OF_PROCESS: [&str; 2] = ["offset.storage.file.filename", "listeners"];
+/// The length of the random tag of [`Lost::ToAnother`].
+const RANDOM_TAG_LEN: usize = 16;
+/// The lengths of the parts of a UUID, with which a broker ends a member ID.
+const UUID_PARTS: [usize; 5] = [8, 4, 4, 4, 12];
 const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 
 /// If an instance id is fenced twice within this time, another Connect cluster is assumed to be using it.
@@ -46,6 +50,8 @@ pub(crate) enum OnClose {
 pub(crate) struct InstanceIds {
     /// The suffix of every instance id in this cluster.
     cluster: String,
+    /// The tags of this cluster's workers. They differ while `control.plane.endpoints` is being changed.
+    tags: Mutex<HashSet<String>>,
     /// Which instance ids were fenced, and when.
     lost: Mutex<HashMap<String, Lost>>,
 }
@@ -71,8 +77,42 @@ impl InstanceIds {
         let host = std::fs::read_to_string(HOST_NAME).unwrap_or_default();
         Self {
             cluster: cluster(worker, &host),
+            tags: Mutex::default(),
             lost: Mutex::default(),
         }
+    }
+
+    pub(crate) fn tag(&self) -> &str {
+        &self.cluster
+    }
+
+    pub(crate) fn add_tags(&self, tags: Vec<String>) {
+        self.tags
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .extend(tags);
+    }
+
+    /// Whether a member is certainly not a task of this cluster. `settings` are those of the task's consumer, without
+    /// its generated instance id.
+    pub(crate) fn is_foreign(&self, member: &GroupMember, settings: &Settings) -> bool {
+        // Brokers other than Kafka may form their member IDs differently.
+        let Some(name) = without_uuid(&member.id) else {
+            return false;
+        };
+        // A dynamic member is named after its client, and every task is a static member.
+        if name == member.client_id {
+            return true;
+        }
+        // If the user sets the instance ids, those on other workers are unknown.
+        if settings.get(KEY).is_some() || !name.chars().all(is_allowed) {
+            return false;
+        }
+
+        let tag = name.rsplit('-').next().unwrap_or_default();
+        let is_random = tag.len() == RANDOM_TAG_LEN && is_hex(tag);
+        let tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner);
+        tag != self.cluster && !tags.contains(tag) && !is_random
     }
 
     /// Sets the task's `group.instance.id` in `settings`, unless the user has set one.
@@ -92,7 +132,7 @@ impl InstanceIds {
             instance.on_close = OnClose::Leave;
             let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
             let name = match lost.get(&instance.name) {
-                Some(Lost::ToAnother(own)) => instance_id(owner, &format!("{own:016x}")),
+                Some(Lost::ToAnother(own)) => instance_id(owner, &format!("{own:0RANDOM_TAG_LEN$x}")),
                 Some(Lost::Once(_)) | None => instance.name.clone(),
             };
             settings.set(KEY, name);
@@ -152,11 +192,27 @@ fn cluster(worker: &ConfigMap, host: &str) -> String {
 
 /// Builds the instance id. It includes the connector name and cluster suffix, because connectors can share a group.
 fn instance_id(owner: &ClientOwner, whose: &str) -> String {
-    let allowed = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
     let end = format!("-{}-{whose}", owner.task);
     let connector = owner.connector.chars();
-    let connector = connector.map(|letter| if allowed(letter) { letter } else { '_' });
+    let connector = connector.map(|letter| if is_allowed(letter) { letter } else { '_' });
     connector.take(MAX_LEN - end.len()).chain(end.chars()).collect()
+}
+
+/// Whether an instance id may contain this character.
+fn is_allowed(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-')
+}
+
+fn is_hex(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns the `NAME` of a member ID that has the form `NAME-UUID`.
+fn without_uuid(member_id: &str) -> Option<&str> {
+    UUID_PARTS.iter().rev().try_fold(member_id, |rest, len| {
+        let (rest, part) = rest.rsplit_once('-')?;
+        (part.len() == *len && is_hex(part)).then_some(rest)
+    })
 }
 
 #[cfg(test)]
@@ -213,6 +269,56 @@ mod tests {
         assert_ne!(own, name);
         instance.mark_fenced();
         assert_eq!(name_in(&instance_ids).0, own);
+    }
+
+    #[test]
+    fn member_is_foreign_only_if_it_cannot_be_a_task_of_this_cluster() {
+        const UUID: &str = "0b5e7a52-9c1d-4e0f-8a33-5d2f6c7e9b10";
+        let ours = instance_ids(&[("group.id", "a"), ("control.plane.endpoints", "x:1")]);
+        let changed = instance_ids(&[("group.id", "a"), ("control.plane.endpoints", "x:1,y:1")]);
+        ours.add_tags(vec![changed.tag().to_owned()]);
+        let other = name_in(&instance_ids(&[("group.id", "b")])).0;
+        let client = "connector-consumer-orders-3";
+        let is_foreign = |name: &str, settings: &Settings| {
+            let member = GroupMember {
+                id: format!("{name}-{UUID}"),
+                client_id: client.to_owned(),
+                host: String::new(),
+            };
+            ours.is_foreign(&member, settings)
+        };
+
+        let mut configured = Settings::default();
+        configured.set(KEY, "mine");
+        for (what, name, by_default, with_configured_id) in [
+            ("a crashed run", name_in(&ours).0, false, false),
+            ("a worker with other endpoints", name_in(&changed).0, false, false),
+            (
+                "another connector",
+                instance_id(&owner("b", 0), ours.tag()),
+                false,
+                false,
+            ),
+            (
+                "a task that was fenced twice",
+                "orders-0-00000000000000ff".to_owned(),
+                false,
+                false,
+            ),
+            (
+                "another kind of broker",
+                format!("host:c:group:I:{client}"),
+                false,
+                false,
+            ),
+            ("Kafka Connect", client.to_owned(), true, true),
+            ("another Towpath cluster", other, true, false),
+            ("a static consumer", "app-1".to_owned(), true, false),
+        ] {
+            assert_eq!(is_foreign(&name, &Settings::default()), by_default, "{what}");
+            assert_eq!(is_foreign(&name, &configured), with_configured_id, "{what}");
+        }
+        assert_eq!(without_uuid("0x7f3a4c001b20"), None);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod context;
 mod drop_on_thread;
 mod error;
 mod exit;
+mod group_list;
 mod groups;
 mod gssapi;
 mod listener;
@@ -32,6 +33,7 @@ pub use consumer::{
 pub use context::{LoggingContext, controller_id, ping, take_connection_error};
 pub use drop_on_thread::DropOnThread;
 pub use error::{ClientError, ConsumerError, GroupOffsetsError, SendError, TransactionError};
+pub use group_list::{GroupList, ListedMember, list_groups};
 pub use groups::{GroupOffsets, change_group_offsets};
 pub use gssapi::Gssapi;
 pub use listener::{BufferUsage, Listener};
@@ -42,6 +44,7 @@ pub use native::{
 pub use producer::{
     BatchProducer, ConnectionError, Delivery, LARGE_VALUE_BYTES, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES,
     PartitionCount, Payload, Position, ROUND_ROBIN, RecordRef, Sent, Stop, TOKEN_BITS, TopicConfig,
+    key_partitioner,
 };
 pub use rdkafka_sys::types::RDKafkaErrorCode as ErrorCode;
 pub use rebootstrap::ResilientConsumer;

@@ -10,6 +10,7 @@ pub mod optional;
 pub mod stages;
 pub mod versions;
 
+use std::any::Any;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -133,6 +134,19 @@ pub trait RemoteValidator: Send + Sync {
     async fn validate(&self, prefix: &str, config: &ConfigMap) -> Result<Option<Vec<ConfigValueInfo>>>;
 }
 
+/// The process in which a plugin runs.
+#[async_trait]
+pub trait PluginProcess: Send + Sync {
+    /// Starts the process that this connector would use, and waits until it has loaded its plugins. A dedicated process
+    /// exits when the result is dropped, unless the connector has started meanwhile.
+    ///
+    /// # Errors
+    /// When the process cannot be started.
+    async fn prepare(&self, connector: &str, config: &ConfigMap) -> Result<PreparedProcess>;
+}
+
+/// Keeps a plugin's process running.
+pub type PreparedProcess = Arc<dyn Any + Send + Sync>;
 /// Creates a source connector.
 pub type NewSource = Arc<dyn Fn() -> Box<dyn SourceConnector> + Send + Sync>;
 /// Creates a sink connector.
@@ -181,6 +195,8 @@ pub struct InstalledPlugin {
     pub validator: Option<Arc<dyn RemoteValidator>>,
     /// The JVM that runs the plugin as a pipeline stage. `None` unless it is a Java plugin.
     pub stage_host: Option<Arc<dyn StageHost>>,
+    /// `None` for a native plugin, and for JARs that this worker cannot run.
+    pub process: Option<Arc<dyn PluginProcess>>,
     aliases: Arc<[&'static str]>,
     config_def: Arc<dyn Fn() -> ConfigDef + Send + Sync>,
 }
@@ -200,6 +216,7 @@ impl InstalledPlugin {
             implementation: Some(Implementation::Native),
             validator: None,
             stage_host: None,
+            process: None,
             aliases: Arc::default(),
             config_def: Arc::new(config_def),
         }
@@ -229,6 +246,12 @@ impl InstalledPlugin {
     /// Sets a validator that runs in the plugin's process.
     pub fn validated_by(mut self, validator: impl RemoteValidator + 'static) -> Self {
         self.validator = Some(Arc::new(validator));
+        self
+    }
+
+    /// Sets the process in which the plugin runs.
+    pub fn run_by(mut self, process: impl PluginProcess + 'static) -> Self {
+        self.process = Some(Arc::new(process));
         self
     }
 
@@ -276,6 +299,7 @@ impl From<Plugin> for InstalledPlugin {
             implementation: Some(Implementation::Native),
             validator: None,
             stage_host: None,
+            process: None,
             aliases: plugin.aliases.into(),
             config_def: Arc::new(plugin.config_def),
         }

@@ -15,7 +15,7 @@ use crate::charset::CharsetDefaults;
 use crate::installation::{self, is_host};
 use crate::plugin_path::{self, Contents, PLUGIN_PATH};
 use crate::process::{Host, Program, opens_port};
-use crate::{Hosted, Language, bundled, manifest, unusable};
+use crate::{Hosted, Language, bundled, unusable};
 
 const MAIN_CLASS: &str = "io.towpath.host.Host";
 /// Default JVM options: the collector that needs the least memory, and exit on `OutOfMemoryError`. The user's options
@@ -54,7 +54,7 @@ pub fn set_worker_file(file: &Path) {
     WORKER_FILE.get_or_init(|| file.to_owned());
 }
 
-/// Finds the bundled plugins and those on the search path. If the search path contains jars, blocks until a JVM has
+/// Finds the bundled plugins and the Java plugins on the search path. If the search path contains jars, blocks until a JVM has
 /// listed their plugins. If Java or the host program is missing, the connectors are still listed, and report what is
 /// missing when used.
 pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
@@ -65,7 +65,6 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
     let path = &plugin_path::with_folders(configured, &folders);
 
     let mut hosted = Hosted::default();
-    manifest::add(path, &mut hosted);
     for entry in plugin_path::entries(configured).filter(|entry| !Path::new(entry).exists()) {
         warn!(entry, "`{PLUGIN_PATH}` names a folder or jar that does not exist");
     }

@@ -30,9 +30,10 @@ mod watch;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use towpath_builtins::config_providers::ConfigProvider;
 use towpath_connect::{ConfigMap, ConnectorError, ConverterRole, Result};
-use towpath_plugin_catalog::{Constructor, InstalledPlugin};
+use towpath_plugin_catalog::{Constructor, InstalledPlugin, PluginProcess, PreparedProcess};
 use towpath_types::missing_class::{LoadFailures, load_failure};
 
 use connector::HostedConnector;
@@ -52,7 +53,7 @@ pub use watch::PluginWatch;
 const CONVERTER_TYPE: &str = "converter.type";
 
 /// The plugins that run in plugin host processes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Hosted {
     /// The plugins that a connector configuration can name.
     pub plugins: Vec<InstalledPlugin>,
@@ -86,8 +87,15 @@ impl Hosted {
         if let (None, Some(failure)) = (found, load_failure(&self.load_failures, class)) {
             return Err(ConnectorError::config(failure));
         }
-        let started = found.map(|plugin| HostedConfigProvider::start(plugin.clone(), params));
+        let started = found.map(|plugin| HostedConfigProvider::start(plugin.current(), params));
         Ok(started.transpose()?.map(|provider| Box::new(provider) as _))
+    }
+
+    fn extend(&mut self, other: Self) {
+        self.plugins.extend(other.plugins);
+        self.load_failures.extend(other.load_failures);
+        self.config_providers.extend(other.config_providers);
+        self.lacks_java |= other.lacks_java;
     }
 
     fn add(&mut self, host: Host, plugins: Vec<DescribedPlugin>, language: Language) {
@@ -109,7 +117,8 @@ impl Hosted {
                     let definition = definition::config_def(plugin.config);
                     let config_def = move || definition.clone();
                     let installed =
-                        InstalledPlugin::new(&plugin.class, &plugin.version, config_def, constructor);
+                        InstalledPlugin::new(&plugin.class, &plugin.version, config_def, constructor)
+                            .run_by(hosted.clone());
                     self.plugins.push(match (language, plugin.kind) {
                         (Language::Java, _) if plugin.runs_stages => {
                             installed.in_java().staged_by(hosted.clone()).validated_by(hosted)
@@ -133,10 +142,10 @@ fn constructor(hosted: &HostedPlugin, kind: HostedKind) -> Option<Constructor> {
     let hosted = hosted.clone();
     Some(match kind {
         HostedKind::Source => Constructor::Source(Arc::new(move || {
-            Box::new(HostedConnector::<source::Source>::new(hosted.clone()))
+            Box::new(HostedConnector::<source::Source>::new(hosted.current()))
         })),
         HostedKind::Sink => Constructor::Sink(Arc::new(move || {
-            Box::new(HostedConnector::<sink::Sink>::new(hosted.clone()))
+            Box::new(HostedConnector::<sink::Sink>::new(hosted.current()))
         })),
         HostedKind::Transformation => Constructor::Transform(Arc::new(move |config| {
             Ok(Box::new(Part::start(&hosted, kind, config)?))
@@ -166,7 +175,24 @@ struct HostedPlugin {
     version: Arc<str>,
 }
 
+#[async_trait]
+impl PluginProcess for HostedPlugin {
+    async fn prepare(&self, connector: &str, config: &ConfigMap) -> Result<PreparedProcess> {
+        let host = self.current().for_connector(connector, config).host;
+        host.start().await?;
+        Ok(host)
+    }
+}
+
 impl HostedPlugin {
+    /// Returns this plugin bound to the host for its current files.
+    fn current(&self) -> Self {
+        Self {
+            host: self.host.current(),
+            ..self.clone()
+        }
+    }
+
     /// Returns this plugin bound to the connector's host, which may be a dedicated process.
     fn for_connector(&self, name: &str, config: &ConfigMap) -> Self {
         Self {

@@ -1,7 +1,10 @@
 //! Plugins in other languages: a directory on `plugin.path` with a manifest that names the program to start. The
 //! program speaks the same protocol as the Java host.
 
-use std::path::Path;
+pub(crate) mod files;
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use towpath_connect::error::Chain;
@@ -17,28 +20,33 @@ struct Manifest {
     command: Vec<String>,
 }
 
-/// Runs each manifest's program and adds the plugins that it lists. Programs that fail are logged and skipped.
-pub(crate) fn add(plugin_path: &str, hosted: &mut Hosted) {
+/// Returns the folders that may have a manifest: the path's entries, and their children.
+pub(crate) fn folders(plugin_path: &str) -> Vec<PathBuf> {
+    let is_absent =
+        |error: std::io::Error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory);
+    let mut folders = Vec::new();
     for place in plugin_path::entries(plugin_path).map(Path::new) {
         let within = std::fs::read_dir(place).into_iter().flatten().flatten();
-        for folder in std::iter::once(place.to_owned()).chain(within.map(|entry| entry.path())) {
-            match std::fs::read(folder.join(FILE)) {
-                Ok(manifest) => add_folder(&folder, &manifest, hosted),
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => {}
-                Err(error) => warn!(%error, folder = %folder.display(), "`{FILE}` cannot be read"),
-            }
-        }
+        let mut within: Vec<_> = within.map(|entry| entry.path()).collect();
+        within.sort();
+        folders.push(place.to_owned());
+        folders.extend(within);
     }
+    folders.retain(|folder| !folder.join(FILE).metadata().is_err_and(is_absent));
+    folders
 }
 
-fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
+/// Runs the program of a folder's manifest, and returns the plugins that it lists. A failure is logged.
+pub(crate) fn hosted(folder: &Path) -> Option<Hosted> {
     let shown = folder.display();
-    let command = match serde_json::from_slice::<Manifest>(manifest) {
+    let manifest = std::fs::read(folder.join(FILE))
+        .inspect_err(|error| warn!(%error, folder = %shown, "`{FILE}` cannot be read"))
+        .ok()?;
+    let command = match serde_json::from_slice::<Manifest>(&manifest) {
         Ok(manifest) => manifest.command,
         Err(error) => {
             warn!(%error, folder = %shown, "`{FILE}` must have the form {{\"command\": [\"python3\", \"plugin.py\"]}}");
-            return;
+            return None;
         }
     };
 
@@ -54,12 +62,12 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
         stuck_after: None,
     };
 
-    match Host::discover(program) {
-        Ok((host, listing)) => hosted.add(host, listing.plugins, Language::Other),
-        Err(error) => {
-            warn!(error = %Chain(&error), folder = %shown, "the plugins of this folder cannot be used");
-        }
-    }
+    let (host, listing) = Host::discover(program)
+        .inspect_err(|error| warn!(error = %Chain(error), folder = %shown, "the plugins of this folder cannot be used"))
+        .ok()?;
+    let mut hosted = Hosted::default();
+    hosted.add(host.following_files(), listing.plugins, Language::Other);
+    Some(hosted)
 }
 
 #[cfg(test)]

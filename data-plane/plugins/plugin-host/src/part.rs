@@ -35,7 +35,7 @@ pub(crate) struct Part {
 impl Part {
     pub(crate) fn start(plugin: &HostedPlugin, kind: HostedKind, config: &ConfigMap) -> Result<Self> {
         let mut part = Self {
-            plugin: plugin.clone(),
+            plugin: plugin.current(),
             kind,
             config: config.clone(),
             running: None,

@@ -2,14 +2,14 @@
 //! in the JVM groups the files into plugins.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::read_dir;
+use std::fs::{Metadata, read_dir};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use towpath_plugin_catalog::folders::{PluginFolders, is_archive, is_java};
 
-use crate::installation::{MANIFEST, is_staging};
+use crate::installation::is_staging;
 
 pub(crate) const PLUGIN_PATH: &str = "plugin.path";
 
@@ -32,8 +32,8 @@ pub(crate) fn with_folders(plugin_path: &str, folders: &[PathBuf]) -> String {
     all.join(",")
 }
 
-/// A snapshot of the archives, class files and manifests on `plugin.path`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A snapshot of some of the files on `plugin.path`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Contents(BTreeMap<PathBuf, Stamp>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,11 +44,32 @@ struct Stamp {
     modified: Option<SystemTime>,
 }
 
+impl Stamp {
+    fn new(path: &Path, metadata: &Metadata) -> Self {
+        Self {
+            target: path.canonicalize().ok(),
+            bytes: metadata.len(),
+            modified: metadata.modified().ok(),
+        }
+    }
+}
+
 impl Contents {
-    /// Scans the path, following symbolic links and entering each directory once. Unreadable entries are skipped.
-    /// Also returns the path's entries and the symbolic links under them, which may point outside the path.
+    /// Finds the archives and class files on the path. Also returns the path's entries and the symbolic links under them,
+    /// which may point outside the path.
     pub(crate) fn scan(plugin_path: &str) -> (Self, PluginFolders) {
-        let mut waiting: BTreeSet<PathBuf> = entries(plugin_path).map(PathBuf::from).collect();
+        let roots = entries(plugin_path).map(PathBuf::from).collect();
+        Self::walk(roots, is_staging, |file, _| is_java(file))
+    }
+
+    /// Finds the wanted files under `roots`, following symbolic links and entering each directory once. Unreadable entries
+    /// are skipped.
+    pub(crate) fn walk(
+        roots: BTreeSet<PathBuf>,
+        is_skipped: fn(&Path) -> bool,
+        is_wanted: fn(&Path, &Metadata) -> bool,
+    ) -> (Self, PluginFolders) {
+        let mut waiting = roots;
         let mut files = BTreeMap::new();
         let mut entered = BTreeSet::new();
         let mut folders: Vec<_> = waiting.clone().into_iter().collect();
@@ -67,19 +88,25 @@ impl Contents {
                         .flatten()
                         .flatten()
                         .map(|entry| entry.path())
-                        .filter(|path| !is_staging(path)),
+                        .filter(|path| !is_skipped(path)),
                 );
-            } else if metadata.is_file() && (is_java(&path) || path.ends_with(MANIFEST)) {
-                let stamp = Stamp {
-                    target: path.canonicalize().ok(),
-                    bytes: metadata.len(),
-                    modified: metadata.modified().ok(),
-                };
+            } else if metadata.is_file() && is_wanted(&path, &metadata) {
+                let stamp = Stamp::new(&path, &metadata);
                 files.insert(path, stamp);
             }
         }
 
         (Self(files), PluginFolders(folders))
+    }
+
+    /// Returns a file of this snapshot that has changed or is gone. It does not look for new files.
+    pub(crate) fn changed_file(&self) -> Option<&Path> {
+        let current = |path: &Path| Some(Stamp::new(path, &path.metadata().ok()?));
+        let changed = self
+            .0
+            .iter()
+            .find(|(path, stamp)| current(path).as_ref() != Some(stamp));
+        changed.map(|(path, _)| path.as_path())
     }
 
     pub(crate) fn has_java(&self) -> bool {
@@ -97,6 +124,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+    use crate::installation::MANIFEST;
 
     #[test]
     fn archive_scan_recurses_follows_symlinks_without_looping_and_skips_staging() {

@@ -31,7 +31,9 @@ use self::running::Listed;
 use crate::blocking::run_blocking;
 use crate::failure;
 use crate::link::{self, Frame, Link, LinkError};
+use crate::manifest::files;
 use crate::messages::{DescribedPlugin, FromHost, KnownPlugin, Listing, PROTOCOL, ToHost};
+use crate::plugin_path::Contents;
 
 /// The startup timeout, long enough to load all plugins on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
@@ -114,6 +116,16 @@ pub(crate) struct Host {
     own: std::sync::Mutex<HashMap<(String, String), Weak<Host>>>,
     /// The connector to which this host is dedicated.
     connector: Option<String>,
+    /// Set if this host runs nothing itself, but has a host for each version of its folder's files. A std mutex: never
+    /// held across an await.
+    latest: Option<std::sync::Mutex<Option<Version>>>,
+}
+
+/// The host for one state of a plugin folder. Its process exits when a newer version exists and its last user has stopped.
+#[derive(Debug)]
+struct Version {
+    files: Contents,
+    host: Arc<Host>,
 }
 
 /// One run of the plugin host process.
@@ -174,7 +186,44 @@ impl Host {
             running: Mutex::default(),
             own: std::sync::Mutex::default(),
             connector: None,
+            latest: None,
         }
+    }
+
+    /// Makes [`Host::current`] follow the files in the program's folder.
+    pub(crate) fn following_files(mut self) -> Self {
+        self.latest = Some(std::sync::Mutex::default());
+        self
+    }
+
+    /// Returns the host in which to start something now. It is a new one if the program's files have changed, because the
+    /// running process has the old code.
+    pub(crate) fn current(self: &Arc<Self>) -> Arc<Self> {
+        let (Some(latest), Some(folder)) = (&self.latest, &self.program.folder) else {
+            return Arc::clone(self);
+        };
+
+        run_blocking(|| {
+            let mut latest = latest.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(file) = latest.as_ref().and_then(|version| version.files.changed_file()) {
+                info!(file = %file.display(), "a plugin's file has changed; what starts from now on gets a new process");
+                *latest = None;
+            }
+
+            let version = latest.get_or_insert_with(|| Version {
+                files: files::inputs(folder),
+                host: Arc::new(Self::new(self.program.clone())),
+            });
+            Arc::clone(&version.host)
+        })
+    }
+
+    /// Starts the process unless it is running.
+    ///
+    /// # Errors
+    /// The same as [`Host::open`].
+    pub(crate) async fn start(&self) -> Result<()> {
+        self.process().await.map(drop)
     }
 
     /// Returns the host for a connector and its tasks: this shared one, or a dedicated one with `java.host=own`.

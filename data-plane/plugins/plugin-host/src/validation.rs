@@ -15,7 +15,8 @@ impl RemoteValidator for HostedPlugin {
             wanted: PluginSpec::new(self, &self.class, config),
             prefix,
         };
-        let mut link = self.host.open(&question).await?;
+        let host = self.host.current();
+        let mut link = host.open(&question).await?;
         match link.next().await.map_err(failure::process_exited)? {
             Frame::Message(FromHost::Validated { results, is_complete }) => {
                 let has_checked = is_complete || !results.is_empty();

@@ -12,6 +12,11 @@ use crate::unit::Environment;
 
 type GroupChange = (TopicPartition, Option<i64>);
 
+/// That broker accepts commits only from a group's members, and cannot delete a group.
+const BUILT_IN_BROKER: &str = "The built-in broker of `towpath dev` cannot change or reset a sink's offsets. To read the \
+                               topics again, create the sink under another name. To change offsets, start `towpath dev` \
+                               with `--bootstrap-servers`.";
+
 pub(super) async fn alter(
     environment: &Environment,
     mut connector: Box<dyn SinkConnector>,
@@ -36,7 +41,7 @@ pub(super) async fn alter(
         checked.map_err(|denied| AlterOffsetsError::new(400, denied.to_string()))?;
     }
 
-    check_ends(environment, &group, &changes, &request).await?;
+    check_positions(environment, &group, &changes, &request).await?;
 
     let is_complete = await_connector(connector.alter_offsets(config, &changes), "sink", &request).await;
     connector.stop().await;
@@ -47,7 +52,13 @@ pub(super) async fn alter(
         Change::Alter(_) => with_deadline(clients.alter_group_offsets(&group, &changes), &request).await,
         Change::Reset => with_deadline(clients.delete_group(&group), &request).await,
     };
-    done.map_err(|error| refused(error, &request))?;
+    done.map_err(|error| {
+        if reads_built_in_broker(environment, config) {
+            AlterOffsetsError::new(400, BUILT_IN_BROKER)
+        } else {
+            refused(error, &request)
+        }
+    })?;
 
     Ok(Altered {
         changes: Vec::new(),
@@ -56,9 +67,18 @@ pub(super) async fn alter(
     })
 }
 
-/// Refuses an offset beyond the end of its partition. The consumer would apply `auto.offset.reset`, and so read
-/// everything again.
-async fn check_ends(
+fn reads_built_in_broker(environment: &Environment, config: &ConfigMap) -> bool {
+    let has_other_brokers = config.contains_key("consumer.override.bootstrap.servers")
+        || environment
+            .plugins
+            .worker
+            .contains_key("consumer.bootstrap.servers");
+    environment.settings.has_built_in_broker && !has_other_brokers
+}
+
+/// Refuses an offset for a partition that does not exist, or beyond its end. With the latter, the consumer would apply
+/// `auto.offset.reset`, and so read everything again.
+async fn check_positions(
     environment: &Environment,
     group: &SinkGroup,
     changes: &[GroupChange],
@@ -77,7 +97,7 @@ async fn check_ends(
     owner.overrides.insert("isolation.level", "read_uncommitted");
     let clients = Arc::clone(&environment.clients);
     let search = tokio::task::spawn_blocking(move || {
-        beyond_the_end(&*clients.reader(&owner, ReadAs::Consumer)?, &wanted)
+        invalid_position(&*clients.reader(&owner, ReadAs::Consumer)?, &wanted)
     });
     let search = async {
         search
@@ -92,8 +112,8 @@ async fn check_ends(
     }
 }
 
-/// Describes the first offset that its partition has not reached. Partitions that do not exist are ignored.
-fn beyond_the_end(
+/// Describes the first offset whose partition does not exist, or has not reached it.
+fn invalid_position(
     reader: &dyn TopicReader,
     wanted: &TopicPartitionOffsets,
 ) -> Result<Option<String>, ClientError> {
@@ -102,6 +122,10 @@ fn beyond_the_end(
         .map(|partition| partition.topic.to_string())
         .collect();
     let mut partitions = reader.partitions(&Subscription::Topics(topics.into_iter().collect()))?;
+    let existing: BTreeSet<_> = partitions.iter().collect();
+    if let Some(unknown) = wanted.keys().find(|partition| !existing.contains(partition)) {
+        return Ok(Some(unknown_partition(unknown, &partitions)));
+    }
     partitions.retain(|partition| wanted.contains_key(partition));
 
     let ends = reader.offsets(&partitions, Mark::End)?;
@@ -115,6 +139,17 @@ fn beyond_the_end(
          skips all existing records.",
         wanted[&partition], partition.partition, partition.topic
     )))
+}
+
+fn unknown_partition(unknown: &TopicPartition, existing: &[TopicPartition]) -> String {
+    let TopicPartition { topic, partition } = unknown;
+    let of_topic = existing.iter().filter(|other| other.topic == *topic);
+    match of_topic.map(|other| other.partition).max() {
+        Some(last) => {
+            format!("Topic {topic} has no partition {partition}. Give a `kafka_partition` from 0 to {last}.")
+        }
+        None => format!("Topic {topic} does not exist. Check `kafka_topic`."),
+    }
 }
 
 /// Returns a deletion for every partition in which the group has a committed offset.

@@ -171,6 +171,11 @@ impl UnitMonitor {
         self.wait_for(Reason::Room(Topic::clone(topic)));
     }
 
+    /// Records that the unit does not start, because its connector is active outside this cluster.
+    pub(crate) fn set_waiting_for_rival(&self, trace: String, cause: String, fix: String) {
+        self.wait_for(Reason::Rival { trace, cause, fix });
+    }
+
     fn wait_for(&self, reason: Reason) {
         let mut state = self.lock();
         state.wait = Some(Wait::continuing(state.wait.as_ref(), reason));

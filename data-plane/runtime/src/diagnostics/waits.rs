@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 use towpath_clock::now;
-use towpath_connect::{ConnectorError, Topic};
+use towpath_connect::{ConnectorError, Severity, Topic};
 
 use super::error_log::truncate;
 use super::progress::NO_PROGRESS_AFTER;
@@ -32,6 +32,12 @@ pub(super) enum Reason {
     Room(Topic),
     /// The unit is retrying after an error.
     Error { trace: String, summary: String },
+    /// The connector is active outside this cluster.
+    Rival {
+        trace: String,
+        cause: String,
+        fix: String,
+    },
 }
 
 impl Reason {
@@ -64,7 +70,7 @@ impl Wait {
                 let what = format!("{}: {NO_ROOM_FIX}", no_room(topic));
                 trace::from_error(&ConnectorError::retriable(what))
             }
-            Reason::Error { trace, .. } => trace.clone(),
+            Reason::Error { trace, .. } | Reason::Rival { trace, .. } => trace.clone(),
         }
     }
 
@@ -87,6 +93,8 @@ impl Wait {
             Reason::Error { summary, .. } => {
                 (waited >= UNAVAILABLE_AFTER).then(|| UnitFinding::unavailable(summary.clone()))
             }
+            Reason::Rival { cause, fix, .. } => (waited >= UNAVAILABLE_AFTER)
+                .then(|| UnitFinding::new("conflict", Severity::Failing, cause.clone(), fix)),
         }
     }
 }

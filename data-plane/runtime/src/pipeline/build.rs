@@ -7,7 +7,9 @@ use towpath_plugin_catalog::stages::{
     Direction, PipelineError, PipelineOwner, Placement, Stage, StageHost, StagePlan, StagePlugin, StageSpec,
 };
 use towpath_plugin_catalog::versions::{self, PLUGIN_VERSION};
-use towpath_plugin_catalog::{Constructor, InstalledPlugin, PluginCatalog, debezium};
+use towpath_plugin_catalog::{
+    Constructor, InstalledPlugin, InstalledPlugins, PluginCatalog, PluginProcess, debezium,
+};
 
 use super::chain::{Condition, Step};
 use super::headers::HeaderStage;
@@ -83,6 +85,19 @@ impl Plugins {
         })
     }
 
+    /// Returns the processes that run a connector and its stages. Plugins that cannot be found are omitted.
+    pub fn processes(&self, config: &ConfigMap) -> Vec<Arc<dyn PluginProcess>> {
+        let connector = self.set.connector(config).ok();
+        // Both directions have the same stages.
+        let stages = self.stages(config, Direction::Source).unwrap_or_default();
+        let named = stages
+            .into_iter()
+            .flat_map(|spec| std::iter::once(spec.plugin).chain(spec.predicate));
+
+        let plugins = connector.into_iter().chain(named.map(|named| named.plugin));
+        plugins.filter_map(|plugin| plugin.process).collect()
+    }
+
     /// Builds one transform and its predicate outside a task, for a preview.
     ///
     /// # Errors
@@ -90,6 +105,36 @@ impl Plugins {
     pub fn single_transform(&self, config: &ConfigMap, alias: &str) -> Result<TransformChain, PipelineError> {
         let step = new_step(&self.transform(config, alias)?)?;
         Ok(TransformChain::new(vec![step]))
+    }
+
+    /// Returns the same plugins, except that hosted transforms, predicates and converters fail with `refusal` when they
+    /// are created, even as delegates, and that no JVM is started. They stay listed, so that no native plugin is chosen
+    /// in their place.
+    #[must_use]
+    pub fn native_only(&self, refusal: &'static str) -> Self {
+        let refuse = move || ConnectorError::config(refusal);
+        let disable = |plugin: &InstalledPlugin| {
+            let mut plugin = plugin.clone();
+            if plugin.is_hosted() {
+                plugin.stage_host = None;
+                plugin.constructor = match &plugin.constructor {
+                    Constructor::Converter(_) => Constructor::Converter(Arc::new(move |_, _| Err(refuse()))),
+                    Constructor::HeaderConverter(_) => {
+                        Constructor::HeaderConverter(Arc::new(move |_| Err(refuse())))
+                    }
+                    Constructor::Transform(_) => Constructor::Transform(Arc::new(move |_| Err(refuse()))),
+                    Constructor::Predicate(_) => Constructor::Predicate(Arc::new(move |_| Err(refuse()))),
+                    connector @ (Constructor::Source(_) | Constructor::Sink(_)) => connector.clone(),
+                };
+            }
+            plugin
+        };
+
+        let installed = self.set.current();
+        Self {
+            set: PluginCatalog::new(InstalledPlugins::of(installed.list(false).iter().map(disable))),
+            worker: Arc::clone(&self.worker),
+        }
     }
 
     fn parts(&self, owner: PipelineOwner<'_>, direction: Direction) -> Result<Parts, PipelineError> {

@@ -7,6 +7,7 @@ use towpath_connect::{ConnectRecord, Predicate, Transform};
 use towpath_plugin_catalog::stages::Stage;
 
 use super::{Failure, Reached};
+use crate::meter::{StepClock, TransformSampler};
 
 /// The package of Kafka's transforms.
 const KAFKA_TRANSFORMS: &str = "org.apache.kafka.connect.transforms.";
@@ -47,6 +48,8 @@ pub struct TransformChain {
     steps: Vec<Step>,
     /// Whether each record is copied before each transform, so that a failed transform can be retried.
     keeps_records: bool,
+    /// `None` outside a task.
+    sampler: Option<Box<TransformSampler>>,
 }
 
 impl TransformChain {
@@ -54,6 +57,7 @@ impl TransformChain {
         Self {
             steps,
             keeps_records: false,
+            sampler: None,
         }
     }
 
@@ -87,6 +91,10 @@ impl TransformChain {
         self.keeps_records = true;
     }
 
+    pub(super) fn time_with(&mut self, clock: &StepClock) {
+        self.sampler = Some(Box::new(TransformSampler::new(clock)));
+    }
+
     /// Applies all transforms. Returns `false` if one of them dropped the record.
     ///
     /// # Errors
@@ -108,6 +116,21 @@ impl TransformChain {
     /// Like `apply`, but only applies the transforms in `range`.
     #[inline]
     pub(super) fn apply_range(
+        &mut self,
+        range: Range<usize>,
+        record: &mut ConnectRecord,
+        origin: RecordOrigin,
+    ) -> Result<bool, Failure> {
+        let Some(mut sampler) = self.sampler.take_if(|sampler| sampler.take_due()) else {
+            return self.apply_untimed(range, record, origin);
+        };
+        let outcome = sampler.time(|| self.apply_untimed(range, record, origin));
+        self.sampler = Some(sampler);
+        outcome
+    }
+
+    #[inline]
+    fn apply_untimed(
         &mut self,
         range: Range<usize>,
         record: &mut ConnectRecord,

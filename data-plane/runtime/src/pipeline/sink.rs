@@ -13,6 +13,7 @@ use super::headers::HeaderStage;
 use super::lookup::lookup_for;
 use super::staged::{Outcome, Staged, WorkerStages};
 use super::{Failure, Reached, TransformChain, serialized};
+use crate::meter::StepClock;
 use crate::traces::{Period, StageTimes};
 
 /// Converters and transforms of one sink task.
@@ -34,6 +35,14 @@ impl SinkPipeline {
     /// Makes each [`Failure`] include the record and the stage at which a retry resumes.
     pub(crate) fn keep_records(&mut self) {
         self.transforms.keep_records();
+    }
+
+    /// Makes the pipeline report the time that its transforms take.
+    pub(crate) fn time_transforms(&mut self, clock: &StepClock) {
+        self.transforms.time_with(clock);
+        if let Some(staged) = &mut self.staged {
+            staged.clock = Some(clock.clone());
+        }
     }
 
     /// Whether a record may be converted early, or twice.

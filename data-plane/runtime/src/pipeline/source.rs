@@ -17,6 +17,7 @@ use super::headers::HeaderStage;
 use super::lookup::lookup_for;
 use super::staged::{Staged, WorkerStages};
 use super::{Failure, Reached, TransformChain, serialized};
+use crate::meter::StepClock;
 use crate::traces::{Period, StageTimes};
 
 /// The class name reported for producer errors.
@@ -106,6 +107,14 @@ impl SourcePipeline {
     /// Makes each [`Failure`] include the record and the stage at which a retry resumes.
     pub(crate) fn keep_records(&mut self) {
         self.transforms.keep_records();
+    }
+
+    /// Makes the pipeline report the time that its transforms take.
+    pub(crate) fn time_transforms(&mut self, clock: &StepClock) {
+        self.transforms.time_with(clock);
+        if let Some(staged) = &mut self.staged {
+            staged.clock = Some(clock.clone());
+        }
     }
 
     /// Returns a Java source task that passes records directly to the stages in its JVM. Use it instead of the

@@ -12,6 +12,7 @@ use towpath_plugin_catalog::stages::{
 };
 
 use super::Failure;
+use crate::meter::{Step, StepClock};
 
 /// The result of processing a record. `Ok(None)` means that a transform dropped it.
 pub(super) type Outcome = Result<Option<SinkRecord>, Failure>;
@@ -25,6 +26,8 @@ pub(super) trait WorkerStages {
 #[derive(Debug)]
 pub(super) struct Staged {
     pub(super) jvm: Box<dyn HostedStages>,
+    /// `None` outside a task.
+    pub(super) clock: Option<StepClock>,
     slots: Vec<Slot>,
     /// The index of the first stage in each group of JVM stages.
     entries: Vec<usize>,
@@ -96,6 +99,7 @@ impl Staged {
         };
         Self {
             jvm,
+            clock: None,
             entries: (0..slots.len()).filter(is_entry).collect(),
             slots,
             queue: VecDeque::new(),
@@ -179,6 +183,13 @@ impl Staged {
         if ready.is_empty() {
             return;
         }
+
+        // One round trip runs all stages of the group, so its converters count as transforms if it has any.
+        let mut group = self.slots[entry..next_entry].iter();
+        let has_transform = group.any(|slot| slot.is_in_jvm && slot.stage == Stage::Transformation);
+        let clock = self.clock.as_ref().filter(|_| has_transform);
+        let _timer = clock.map(|clock| clock.time(Step::Transform));
+
         let records: Vec<&SinkRecord> = ready.iter().map(|item| &item.record).collect();
         match self.jvm.run(entry, &records) {
             Ok(results) => {

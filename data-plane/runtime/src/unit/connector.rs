@@ -19,9 +19,9 @@ use tracing::{info, warn};
 
 use self::offsets::ConnectorOffsets;
 use self::task_search::TaskSearch;
-use super::TaskConfigsReport;
 use super::supervise::UnitContext;
 use super::task_start::StartRetry;
+use super::{TaskConfigsReport, ownership};
 use crate::diagnostics::UnitMonitor;
 use crate::errors::{is_interrupted, should_retry_start};
 use crate::topic_creation::TopicCreation;
@@ -180,6 +180,9 @@ impl ConnectorUnit {
             if !wait.is_zero() {
                 return Ok(Some(wait));
             }
+            if !self.acquire_ownership().await {
+                return Ok(Some(Duration::ZERO));
+            }
             if let Some(wait) = self.start().await? {
                 return Ok(Some(wait));
             }
@@ -189,6 +192,7 @@ impl ConnectorUnit {
                 self.started = false;
                 self.tasks_due = false;
             }
+            self.context.ownership.release();
             self.start_at = Instant::now();
             self.start_retry.reset();
         }
@@ -197,6 +201,20 @@ impl ConnectorUnit {
             self.context.report(state, Some(self.plugin.version));
         }
         Ok(None)
+    }
+
+    /// Waits while the connector is active elsewhere. Returns `false` if the target state changes or the unit is asked
+    /// to stop first.
+    async fn acquire_ownership(&mut self) -> bool {
+        // The wait may report RESTARTING, so the next state must be reported even if it is the previous one.
+        self.reported = None;
+
+        let mut target = self.context.target.clone();
+        tokio::select! {
+            biased;
+            is_acquired = ownership::acquire(&self.context, None, self.plugin.version) => is_acquired,
+            _changed = target.changed() => false,
+        }
     }
 
     /// Starts the instance. Returns a retry delay if a dependency was unavailable or the target state changed

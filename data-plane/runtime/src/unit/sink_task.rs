@@ -13,6 +13,7 @@ mod deliver;
 mod fingerprint;
 mod growth;
 mod health;
+mod lag;
 mod losses;
 mod notes;
 mod ordered_copy;
@@ -62,6 +63,7 @@ use super::task_start::{Activity, TaskStart, start_step};
 use crate::dead_letters::DeadLetterTopic;
 use crate::errors::Tolerance;
 use crate::limits::Throttle;
+use crate::meter::Step;
 use crate::offsets::topics::retry_backoff;
 use crate::pipeline::ErrorPolicy;
 
@@ -103,6 +105,10 @@ async fn run_once(
 ) -> Result<(), Ended> {
     let environment = context.environment.clone();
     let start = TaskStart::new(context)?;
+    let owner = consumer_owner(context, &start);
+    if !super::ownership::acquire(context, Some(&owner), version).await {
+        return Ok(());
+    }
 
     let pipeline = environment.plugins.sink_pipeline_for(start.pipeline_owner());
     let mut pipeline = pipeline.map_err(ConnectorError::from)?;
@@ -126,7 +132,6 @@ async fn run_once(
         return Ok(());
     }
 
-    let owner = consumer_owner(context, &start);
     let subscription = environment.subscription(&start.config)?;
     ordered_copy::await_topic(context, &owner, &subscription).await;
     let memory = context.join_memory_budget();
@@ -152,7 +157,7 @@ async fn run_once(
         context: context.clone(),
         notes: Notes::new(context, &requests, subscription, &owner),
         task: Task::new(task, requests, context, version),
-        consumer: Consumer::new(consumer, memory),
+        consumer: Consumer::new(consumer, memory, Arc::clone(&context.monitor.meter)),
         batch: Batch::new(),
         throttle: context.throttle(),
         side_output: SideOutput::new(context, &start, &policy, dead_letters),
@@ -226,7 +231,7 @@ impl SinkLoop {
         self.consumer.report_status(
             &self.context.monitor,
             self.side_output.stall(),
-            self.batch.waiting_records(),
+            self.batch.held_records(),
         )?;
         self.notes.retry_unread(&mut self.consumer).await;
         self.check_health();
@@ -368,6 +373,8 @@ impl SinkLoop {
         self.consumer
             .limit_batches(allowance.unwrap_or(BatchLimit::NO_RECORDS), self.growth.factor());
 
+        let step = self.awaited_step().filter(|_| allowance.is_some());
+        let timer = step.map(|step| self.context.monitor.meter.steps.time(step));
         let throttle = &self.throttle;
         // While a retry is pending, all partitions are paused. Records that still arrive go to `late`, and the consumer
         // seeks back to them.
@@ -381,6 +388,8 @@ impl SinkLoop {
             _changed = self.context.target.changed() => return Ok(None),
         };
 
+        drop(timer);
+
         // The records may belong to a topic that was held during the poll.
         if self.has_new_holds()
             && let Some(buffer) = self.batch.buffer_if_idle()
@@ -392,6 +401,19 @@ impl SinkLoop {
             return Ok(Some(ConsumerEvent::Idle));
         }
         Ok(Some(event))
+    }
+
+    /// Returns the step that the task is waiting for while it polls its consumer, or `None` if the user has paused it.
+    fn awaited_step(&self) -> Option<Step> {
+        if self.consumer.is_paused_by_user {
+            None
+        } else if self.batch.was_rejected() || self.consumer.assignment.is_paused_by_task() {
+            Some(Step::Write)
+        } else if self.batch.is_waiting() {
+            Some(Step::Process)
+        } else {
+            Some(Step::Read)
+        }
     }
 
     async fn handle(&mut self, event: ConsumerEvent) -> Result<()> {
@@ -634,7 +656,7 @@ impl SinkLoop {
         let partitions = self.consumer.assignment.partitions();
         let meter = Arc::clone(&self.context.monitor.meter);
         meter.set_partitions(0);
-        meter.set_lag(None);
+        self.consumer.lag_gauge.stop().await;
 
         let closed = if self.needs_restart() {
             self.collect_gaps();

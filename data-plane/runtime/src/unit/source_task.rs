@@ -81,7 +81,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: &NewSource)
         return Ok(());
     }
 
-    let Some(prepared) = Prepared::new(context).await? else {
+    let Some(prepared) = Prepared::new(context, version).await? else {
         return Ok(());
     };
 

@@ -20,6 +20,7 @@ use towpath_plugin_catalog::Constructor;
 use towpath_types::{Epoch, TargetState, TaskNumber, UnitId, UnitState};
 use tracing::{Instrument, error, info, warn};
 
+use super::ownership::{self, Ownership};
 use super::reload::UnitSecrets;
 use super::restart::Restarts;
 use super::start_trace::StartTrace;
@@ -46,6 +47,7 @@ pub(super) struct UnitContext {
     last_report: Arc<Mutex<Option<UnitReport>>>,
     pub(super) start_trace: Option<Arc<StartTrace>>,
     pub(super) secrets: Arc<UnitSecrets>,
+    pub(super) ownership: Arc<Ownership>,
     pub(super) retained: RetainedOffsets,
     /// See [`Units::loses_unsent_records`].
     pub(super) loses_unsent_records: Arc<AtomicBool>,
@@ -181,6 +183,7 @@ impl Units {
             last_report: Arc::default(),
             start_trace: start_trace.clone(),
             secrets: Arc::default(),
+            ownership: Arc::default(),
             retained: retained.clone(),
             loses_unsent_records: Arc::default(),
         };
@@ -351,7 +354,7 @@ async fn supervised(mut context: UnitContext) {
 enum RunEnd {
     Stopped,
     Failed(Failed),
-    /// A secret has changed, so the run must restart.
+    /// A secret has changed, or the connector has become active elsewhere, so the run must restart.
     Reload,
 }
 
@@ -365,6 +368,7 @@ async fn run_until_reload(context: &UnitContext) -> RunEnd {
         never = report_waits(context) => match never {},
         never = watch_skips(&context.monitor, streak), if context.spec.unit.task_number().is_some() => match never {},
         () = context.secrets.changed(&context.environment, &context.spec.connector_config) => {}
+        () = ownership::lost(context) => {}
     }
     this_run.stop.cancel();
     let settings = &context.environment.settings;

@@ -187,21 +187,29 @@ async fn sink_group_offsets_can_be_altered_and_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn altering_an_active_group_or_unknown_partition_fails_as_in_kafka_connect() {
+async fn offset_of_an_unknown_topic_or_partition_is_rejected() {
+    let harness = Harness::new("alter-unknown");
+    harness.kafka.append("in", "a");
+    for (topic, expected) in [
+        (
+            "in",
+            "Topic in has no partition 7. Give a `kafka_partition` from 0 to 0.",
+        ),
+        ("typo", "Topic typo does not exist. Check `kafka_topic`."),
+    ] {
+        let unknown = json!({"kafka_topic": topic, "kafka_partition": 7});
+        let refused = change(&harness, LIST, to(unknown, json!({"kafka_offset": 1})))
+            .await
+            .unwrap_err();
+        assert_eq!((refused.status, refused.to_string().as_str()), (400, expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn altering_an_active_group_fails_as_in_kafka_connect() {
     let harness = Harness::new("alter-used");
     harness.kafka.append("in", "a");
     let partition = json!({"kafka_topic": "in", "kafka_partition": 0});
-    let unknown = json!({"kafka_topic": "in", "kafka_partition": 7});
-    let refused = change(&harness, LIST, to(unknown, json!({"kafka_offset": 1})))
-        .await
-        .unwrap_err();
-    assert_eq!(
-        (refused.status, refused.to_string().as_str()),
-        (
-            500,
-            "Failed to alter consumer group offsets for connector alter-used: there is no partition 7 of topic \"in\""
-        )
-    );
     harness.kafka.use_groups(true);
     for (change_to, verb) in [
         (to(partition, json!({"kafka_offset": 1})), "alter"),

@@ -15,6 +15,7 @@ mod last_poll;
 mod limits;
 mod offsets_without_records;
 mod ordered_copies;
+mod ownership;
 mod plugins;
 mod readiness;
 mod record_errors;

@@ -1,6 +1,7 @@
 //! Tests of task counters and timings.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use towpath_runtime::diagnostics::UnitActivity;
 use towpath_types::{TargetState, UnitState};
@@ -92,6 +93,39 @@ async fn sink_lag_includes_the_records_that_await_a_retry() {
         .await;
     harness
         .until("it is delivered", |h| read_and_lag(h) == (1, Some(0)))
+        .await;
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_put_shows_in_the_lag_the_rates_and_the_time_shares() {
+    let mut harness = Harness::new("slow-put");
+    harness.kafka.append("in", "0");
+    harness.start_sink();
+    harness.until("it has all", |h| h.taken() == "0").await;
+    let meter = activity(&harness).meter;
+    assert!(meter.delivery_rate() > 0.0);
+    harness
+        .until("it waits for records", |_| meter.steps.shares().read > 0.9)
+        .await;
+
+    harness.script.with(|s| s.put_duration = Duration::from_secs(20));
+    harness.kafka.append("in", "1");
+    harness
+        .until("the put has begun", |_| meter.read.get() == 2)
+        .await;
+    for n in 2..6 {
+        harness.kafka.append("in", n.to_string());
+    }
+    harness
+        .until("it only writes", |_| meter.steps.shares().write > 0.99)
+        .await;
+    assert_eq!((harness.taken(), meter.stats().lag), ("0".to_owned(), Some(5)));
+    assert!(meter.delivery_rate() == 0.0 && meter.stats().delivered.rate() > 0.0);
+
+    harness.script.with(|s| s.put_duration = Duration::ZERO);
+    harness
+        .until("it has caught up", |_| meter.stats().lag == Some(0))
         .await;
     harness.stop().await;
 }

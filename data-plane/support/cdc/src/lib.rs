@@ -27,6 +27,7 @@ pub mod requests;
 mod reselect;
 pub mod schemas;
 mod settings;
+pub mod shadow;
 pub mod signals;
 pub mod snapshot;
 mod source;

@@ -21,7 +21,7 @@ const PURPOSE: &str = "Decoding a logical decoding message";
 
 #[derive(Debug)]
 pub(super) struct DecodeMessageContent {
-    keeps_nulls: bool,
+    options: json_payload::Options,
     /// The message schema that `envelopes` was built for.
     message_schema: Option<SchemaRef>,
     /// The envelope schema for each schema of the content.
@@ -29,16 +29,23 @@ pub(super) struct DecodeMessageContent {
 }
 
 pub(super) fn config_def() -> ConfigDef {
-    ConfigDef::new().define(
-        flag(INCLUDE_NULLS, false)
-            .doc("Whether a null in the message's JSON becomes a field of the type bytes."),
-    )
+    ConfigDef::new()
+        .define(
+            flag(INCLUDE_NULLS, false)
+                .doc("Whether a null in the message's JSON becomes a field of the type bytes."),
+        )
+        .define(json_payload::optional_elements_key())
 }
 
 impl DecodeMessageContent {
     pub(super) fn new(config: &ConfigMap) -> Result<Self> {
+        let parsed = config_def().parse(config)?;
         Ok(Self {
-            keeps_nulls: config_def().parse(config)?.boolean(INCLUDE_NULLS),
+            options: json_payload::Options {
+                keeps_nulls: parsed.boolean(INCLUDE_NULLS),
+                keeps_empty_arrays: false,
+                has_optional_elements: parsed.boolean(json_payload::OPTIONAL_ELEMENTS),
+            },
             message_schema: None,
             envelopes: SchemaCache::new(),
         })
@@ -62,7 +69,7 @@ impl DecodeMessageContent {
             ))
         };
         let json = json_payload::read(&String::from_utf8_lossy(content)).map_err(undecodable)?;
-        let row = json_payload::schema(None, &json, self.keeps_nulls).map_err(undecodable)?;
+        let row = json_payload::schema(None, &json, self.options).map_err(undecodable)?;
 
         let old = Arc::clone(event.schema());
         if !Schema::same_option(self.message_schema.as_ref(), Some(&old)) {

@@ -77,11 +77,9 @@ impl EventRouter {
         let value = row.get_at(field.index);
 
         if let (true, Value::String(text)) = (self.settings.payload.is_expanded, value) {
-            let keeps_nulls = self.settings.payload.keeps_nulls;
+            let options = self.settings.payload.inference;
             let document = json_payload::read(text);
-            match document
-                .and_then(|json| Ok((json_payload::schema(Some(column), &json, keeps_nulls)?, json)))
-            {
+            match document.and_then(|json| Ok((json_payload::schema(Some(column), &json, options)?, json))) {
                 Ok((schema, json)) => {
                     let schema = self
                         .payload_schemas

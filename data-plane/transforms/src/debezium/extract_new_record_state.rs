@@ -33,6 +33,8 @@ pub(super) struct ExtractNewRecordState {
     additions: Additions,
     dropped_fields: Option<DroppedFields>,
     plans: SchemaCache<Arc<Plan>>,
+    /// The key and headers of the latest delete event in a source, until its tombstone arrives.
+    last_delete: Option<(Value, Headers)>,
     has_warned: bool,
     has_dropped_delete: bool,
 }
@@ -50,9 +52,13 @@ impl ExtractNewRecordState {
     }
 
     /// Handles the tombstone that Debezium sends after each delete event so that log compaction removes the key.
-    fn tombstone(&self, mut record: ConnectRecord) -> Option<ConnectRecord> {
+    fn tombstone(&mut self, mut record: ConnectRecord) -> Option<ConnectRecord> {
         if !self.deletes.keeps_tombstones {
             return None;
+        }
+
+        if let Some((_, headers)) = self.last_delete.take().filter(|(key, _)| *key == record.key) {
+            record.headers = headers;
         }
         for reference in self.additions.headers.iter().filter(|r| r.is_operation()) {
             let schema = Schema::required(Type::String);
@@ -60,6 +66,12 @@ impl ExtractNewRecordState {
             record.headers.add(header, Some(schema), envelope::DELETE.into());
         }
         Some(record)
+    }
+
+    /// Whether a source's tombstones get the headers that were added to their delete events. They do in Debezium's
+    /// connectors, where both records share one list of headers.
+    fn shares_headers(&self) -> bool {
+        self.deletes.keeps_tombstones && !self.additions.headers.is_empty()
     }
 
     fn row(
@@ -164,6 +176,10 @@ impl Transform for ExtractNewRecordState {
             return Ok(None);
         }
 
+        if is_deleted && origin == RecordOrigin::Source && self.shares_headers() {
+            self.last_delete = Some((record.key.clone(), record.headers.clone()));
+        }
+
         let event = Event {
             deleted: rewrites.then_some(if is_deleted { "true" } else { "false" }),
             added: &added,
@@ -185,7 +201,7 @@ impl Transform for ExtractNewRecordState {
     }
 
     fn is_stateless(&self) -> bool {
-        true
+        !self.shares_headers()
     }
 }
 

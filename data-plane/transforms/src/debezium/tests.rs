@@ -222,6 +222,33 @@ fn header_to_value_keeps_nulls_and_adapts_to_each_record() {
 }
 
 #[test]
+fn kept_tombstone_gets_the_headers_of_its_delete_only_in_a_source() {
+    let settings = config("delete.tombstone.handling.mode=rewrite-with-tombstone add.headers=table");
+    for (origin, key, expected) in [
+        (RecordOrigin::Source, "k", Some("orders".into())),
+        (RecordOrigin::Source, "other", None),
+        (RecordOrigin::Sink { offset: 0 }, "k", None),
+    ] {
+        let mut transform = transform("ExtractNewRecordState", &settings).unwrap();
+        let mut delete = event(json!({}), Json::Null);
+        delete.key = "k".into();
+        let mut tombstone = ConnectRecord::of_value("t".into(), None, Value::Null);
+        tombstone.key = key.into();
+
+        transform.apply(delete, origin).unwrap();
+        let tombstone = transform.apply(tombstone, origin).unwrap().unwrap();
+
+        let header = tombstone.headers.last_with_name("__table");
+        assert_eq!(
+            header.map(|header| header.value.clone()),
+            expected,
+            "{origin:?} {key}"
+        );
+        assert!(!transform.is_stateless());
+    }
+}
+
+#[test]
 fn ineffective_settings_are_reported() {
     let set = PluginSet::new(crate::plugins());
     for (class, settings, key, is_blocking) in [

@@ -4,11 +4,16 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use towpath_connect::metrics::SourceProgress;
+use towpath_plugin_host::host_processes;
 use towpath_runtime::diagnostics::UnitActivity;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 
 use super::Answering;
+
+/// The positions of the user and system times in `/proc/PID/stat`, counted from the field after the program's name.
+const OWN_TIMES: usize = 11;
+const EXITED_CHILDREN_TIMES: usize = 13;
 
 impl Answering {
     pub(super) async fn measure(&self, question: v1::MeasureLoad) -> Answer {
@@ -31,6 +36,7 @@ impl Answering {
                 uptime_ms: millis(self.began.elapsed()),
                 memory_bytes: memory_bytes(std::process::id()),
                 cpu_ms: cpu_time(std::process::id()).map(millis),
+                plugins: plugin_processes(),
                 memory_budget_bytes: self.environment.limits.memory.bytes(),
                 is_under_memory_pressure: self.environment.limits.memory.is_under_pressure(),
             }),
@@ -40,23 +46,46 @@ impl Answering {
     }
 }
 
+/// Sums the usage of the plugin processes. Returns `None` if none runs.
+fn plugin_processes() -> Option<v1::PluginProcessLoad> {
+    let mut total = v1::PluginProcessLoad::default();
+    for host in host_processes() {
+        // A process that has exited stays listed until its plugin is needed again.
+        if let Some(bytes) = memory_bytes(host.pid) {
+            total.count += 1;
+            total.memory_bytes += bytes;
+            total.cpu_ms += cpu_time(host.pid).map_or(0, millis);
+        }
+    }
+
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    total.cpu_ms += cpu_time_of(&stat, EXITED_CHILDREN_TIMES).map_or(0, millis);
+    (total.count > 0).then_some(total)
+}
+
 fn task(activity: &UnitActivity, rows_per_second: Option<f64>) -> v1::MeasuredTask {
     let meter = &activity.meter;
-    let measured = meter.stats();
+    let time = meter.steps.shares();
     v1::MeasuredTask {
         unit: Some((&activity.unit).into()),
         age_ms: Some(millis(meter.age())),
         load: Some(v1::TaskLoad {
             records_in: meter.read.get(),
             records_out: meter.delivered.get(),
-            in_per_second: measured.read.rate(),
-            out_per_second: measured.delivered.rate(),
+            in_per_second: meter.read_rate(),
+            out_per_second: meter.delivery_rate(),
             rows_per_second,
+            time: Some(v1::TimeShares {
+                read: time.read,
+                convert: time.convert,
+                transform: time.transform,
+                write: time.write,
+            }),
             errors: meter.errors.get(),
             // Include batch retries: while its external system is down, a sink retries whole batches, not single
             // records.
             retries: meter.retries.get() + meter.repeats.get(),
-            lag: measured.lag,
+            lag: meter.stats().lag,
             // A blocked task's status shows why it is blocked, so do not report it as skipping too.
             is_skipping: activity.is_skipping && activity.waited.is_zero(),
             progress: meter.source_progress().map(progress),
@@ -109,17 +138,17 @@ fn memory_bytes_of(status: &str) -> Option<u64> {
 /// Returns the CPU time of all threads, including finished ones, or `None` on systems without `/proc`.
 pub(super) fn cpu_time(pid: u32) -> Option<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    cpu_time_of(&stat)
+    cpu_time_of(&stat, OWN_TIMES)
 }
 
-fn cpu_time_of(stat: &str) -> Option<Duration> {
+fn cpu_time_of(stat: &str, position: usize) -> Option<Duration> {
     // Linux reports 100 ticks per second on every supported architecture. Asking rustix for that number would crash
     // the worker under Valgrind, because rustix then reads the vDSO that Valgrind has unmapped.
     const TICK_MS: u64 = 10;
 
     // The program name, in parentheses, may itself contain spaces and parentheses.
     let (_, fields) = stat.rsplit_once(") ")?;
-    let mut fields = fields.split(' ').skip(11);
+    let mut fields = fields.split(' ').skip(position);
     let ticks = fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?;
     Some(Duration::from_millis(ticks.checked_mul(TICK_MS)?))
 }
@@ -131,8 +160,12 @@ mod tests {
     #[test]
     fn cpu_time_sums_user_and_system_time_for_any_process_name() {
         let stat = "17 (a) b) S 1 17 17 0 -1 4194560 900 0 0 0 250 50 7 7 20 0 12 0 100 1 1\n";
-        assert_eq!(cpu_time_of(stat), Some(Duration::from_secs(3)));
-        assert_eq!(cpu_time_of("17 (a"), None);
+        assert_eq!(cpu_time_of(stat, OWN_TIMES), Some(Duration::from_secs(3)));
+        assert_eq!(
+            cpu_time_of(stat, EXITED_CHILDREN_TIMES),
+            Some(Duration::from_millis(140))
+        );
+        assert_eq!(cpu_time_of("17 (a", OWN_TIMES), None);
     }
 
     #[test]

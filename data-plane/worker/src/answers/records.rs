@@ -7,6 +7,7 @@ mod dead_letters;
 mod ordered_copy;
 mod replay;
 pub(super) mod sample;
+mod selection;
 mod shown;
 mod tap;
 mod window;
@@ -92,7 +93,9 @@ fn answer(environment: &Environment, question: v1::RecordsQuestion) -> Answer {
         Some(Wanted::Tap(request)) => subject.tap(&request, question.used_topics).map(Answer::Tapped),
         Some(Wanted::List(request)) => subject.dead_letters(&request).map(Answer::DeadLetters),
         Some(Wanted::Letter(request)) => subject.dead_letter(request.letter).map(Answer::DeadLetter),
-        Some(Wanted::Replay(request)) => subject.replay(&request).map(Answer::Replayed),
+        Some(Wanted::Select(request)) => subject.select(request).map(Answer::LettersSelected),
+        Some(Wanted::Batch(batch)) => subject.replay(batch).map(Answer::BatchReplayed),
+        Some(Wanted::Replay(request)) => subject.replay_unmarked(request).map(Answer::Replayed),
         Some(Wanted::Offsets(request)) => subject.offsets_at(request.time_ms),
         None => refuse("the worker does not know this request; is it older than the control plane?"),
     };

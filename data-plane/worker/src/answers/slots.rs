@@ -8,7 +8,7 @@ use towpath_wire::v1::worker_request::Request;
 
 /// The maximum number of concurrent requests of users. Further ones are rejected immediately.
 const MAX_USER_REQUESTS: usize = 64;
-/// The maximum number of concurrent background requests, which open Kafka clients or read secrets.
+/// The maximum number of concurrent background requests, which open Kafka clients, read secrets or start a JVM.
 const MAX_BACKGROUND_REQUESTS: usize = 32;
 
 #[derive(Debug)]
@@ -44,9 +44,12 @@ impl Slots {
             ) => {
                 return Ok(None);
             }
-            Some(Request::CheckBacklog(_) | Request::ReadSinkOffsets(_) | Request::ReadClaims(_)) => {
-                &self.background
-            }
+            Some(
+                Request::CheckBacklog(_)
+                | Request::ReadSinkOffsets(_)
+                | Request::ReadClaims(_)
+                | Request::PreparePlugins(_),
+            ) => &self.background,
             _ => &self.users,
         };
         Arc::clone(slots).try_acquire_owned().map(Some)

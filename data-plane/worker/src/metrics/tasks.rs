@@ -124,7 +124,7 @@ pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_
     out.family(
         "towpath_task_lag_records",
         Kind::Gauge,
-        "Consumer lag of a sink task, in records",
+        "Records that a sink task has yet to write",
     );
     for row in &sinks {
         if let Some(lag) = row.subject.measured.lag {

@@ -46,6 +46,7 @@ pub(super) fn register(
             })
             .collect(),
         group_id: identity.group_id.clone(),
+        member_tag: identity.member_tag.clone(),
         process_id: identity.process_id.clone(),
         ports: identity.ports.clone(),
         failed_after_ms,

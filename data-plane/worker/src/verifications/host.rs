@@ -11,6 +11,7 @@ use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, TopicPartiti
 use towpath_copy::verify::Reader;
 use towpath_kafka_api::{ClientError, ClientOwner, GroupReader, ReadAs, TopicReader};
 use towpath_plugin_catalog::Constructor;
+use towpath_runtime::blocking::Caller;
 use towpath_runtime::debezium::{format_partition, is_default, version_in_offset};
 use towpath_runtime::unit::{Environment, read_from_store};
 use towpath_schema_registry::ScratchRegistry;
@@ -18,7 +19,6 @@ use towpath_types::RECORD_RATE_LIMIT;
 use towpath_types::debezium::DEBEZIUM_VERSION;
 use towpath_verify::{CopyReaders, Decoder, Encoder, Host, Origin, Side};
 
-use super::caller::Caller;
 use super::pipelines::{SinkDecoder, SourceEncoder};
 use super::topics::SourceTopics;
 use super::verification::Verification;

@@ -30,6 +30,6 @@ has_state() {
   towpath-control-plane --export-backup /var/lib/towpath/state-check 2>/dev/null && rm /var/lib/towpath/state-check
 }
 if [ "$ordinal" = 0 ] && ! has_state; then
-  set -- "$@" --restore {{ empty .volume | ternary "/var/lib/towpath" "/restore" }}/{{ .file }}
+  set -- "$@" --restore {{ empty .volume | ternary "/var/lib/towpath" "/restore" }}/{{ .file }}{{ if .stopped }} --restore-stopped{{ end }}
 fi
 {{- end }}

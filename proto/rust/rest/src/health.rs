@@ -4,6 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use towpath_wire::v1;
 
+/// The state that clients display for a [`StartingUnit`].
+pub const STARTING: &str = "STARTING";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConnectorHealth {
     pub name: String,
@@ -12,6 +15,18 @@ pub struct ConnectorHealth {
     pub reasons: Vec<HealthReason>,
     /// A worker of the connector has not reported on its current configuration, so reasons may be missing.
     pub is_partial: bool,
+    /// The instance and the tasks that a worker is starting. Their status is UNASSIGNED or missing, as in Kafka Connect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub starting: Vec<StartingUnit>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct StartingUnit {
+    /// `null` for the connector instance.
+    pub task: Option<u32>,
+    /// The address of the worker, as in a status.
+    pub worker_id: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -115,9 +130,14 @@ impl From<v1::ConnectorHealth> for ConnectorHealth {
             v1::Verdict::Degraded | v1::Verdict::Unspecified => Verdict::Degraded,
             v1::Verdict::Failing => Verdict::Failing,
         };
+        let unit = |unit: v1::StartingUnit| StartingUnit {
+            task: unit.task,
+            worker_id: unit.worker_id,
+        };
         Self {
             name: health.name,
             verdict,
+            starting: health.starting.into_iter().map(unit).collect(),
             reasons: health.reasons.into_iter().map(Into::into).collect(),
             is_partial: health.is_partial,
         }

@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use towpath_types::{ConnectorKind, UnitState};
 use towpath_wire::v1;
 
+use crate::health::STARTING;
+
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Load {
     pub connectors: Vec<ConnectorLoad>,
@@ -26,6 +28,9 @@ pub struct ConnectorLoad {
     pub tasks: Vec<ConnectorTask>,
     /// The consumer group lag of a sink without a running task.
     pub committed_lag: Option<u64>,
+    /// A worker is starting the connector instance. Its state is UNASSIGNED until the start has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_starting: bool,
     /// The limit in force, in records per second across all tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record_rate_limit: Option<u64>,
@@ -50,9 +55,12 @@ pub struct ConnectorTask {
     #[serde(default)]
     #[schemars(!default)]
     pub is_skipping: bool,
+    /// A worker is starting the task. Its state is UNASSIGNED until the start has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_starting: bool,
 }
 
-/// Totals since the task was assigned to its worker, and rates over about the last minute.
+/// Totals since the task was assigned to its worker, and rates over the last 10 seconds.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct TaskLoad {
@@ -66,7 +74,7 @@ pub struct TaskLoad {
     /// Records that could not be processed.
     pub errors: u64,
     pub retries: u64,
-    /// Records that a sink still has to read.
+    /// Records that a sink still has to write.
     pub lag: Option<u64>,
     /// Present if a source task reports its progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -77,6 +85,23 @@ pub struct TaskLoad {
     /// The estimated memory of the records that the task holds, if any. Measured only with a memory budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buffered_bytes: Option<u64>,
+    /// Where the task has spent the last 10 seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<TimeShares>,
+}
+
+/// The shares of a task's time, each from 0 to 1. A step that is still in progress counts too.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct TimeShares {
+    /// Polling the source, or fetching from Kafka. This includes waiting for records.
+    pub read: f64,
+    /// In the key, value and header converters.
+    pub convert: f64,
+    /// In the transforms and their predicates.
+    pub transform: f64,
+    /// Writing to the sink's target or to Kafka, and committing.
+    pub write: f64,
 }
 
 /// How far a source task is behind its system. A member is `null` if it is unknown or does not apply.
@@ -127,12 +152,34 @@ pub struct ProcessLoad {
     /// The memory is close to the budget, so the tasks buffer less.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_under_memory_pressure: bool,
+    /// The usage of the JVMs and other plugin processes, which the other members exclude. Absent if none runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plugins: Option<PluginProcessLoad>,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct PluginProcessLoad {
+    /// The number of running processes.
+    pub count: u32,
+    pub memory_bytes: u64,
+    /// CPU time since the worker started, including that of processes that have exited.
+    pub cpu_ms: u64,
+}
+
+impl ConnectorLoad {
+    /// Returns the instance's state as the web UI and `kcctl top` display it.
+    pub fn shown_state(&self) -> &str {
+        if self.is_starting { STARTING } else { &self.state }
+    }
 }
 
 impl ConnectorTask {
     /// Returns the state as the web UI and `kcctl top` display it.
     pub fn shown_state(&self) -> &str {
-        if self.is_waiting {
+        if self.is_starting {
+            STARTING
+        } else if self.is_waiting {
             "WAITING"
         } else if self.is_skipping {
             "SKIPPING"
@@ -171,6 +218,7 @@ impl From<v1::ConnectorLoad> for ConnectorLoad {
             load: task.load.map(Into::into),
             is_waiting: task.is_waiting,
             is_skipping: task.is_skipping,
+            is_starting: task.is_starting,
         };
         let kind = ConnectorKind::from(connector.kind());
         Self {
@@ -180,6 +228,7 @@ impl From<v1::ConnectorLoad> for ConnectorLoad {
             worker: connector.worker,
             tasks: connector.tasks.into_iter().map(task).collect(),
             committed_lag: connector.committed_lag,
+            is_starting: connector.is_starting,
             record_rate_limit: connector.record_rate_limit,
             byte_rate_limit: connector.byte_rate_limit,
         }
@@ -200,6 +249,12 @@ impl From<v1::TaskLoad> for TaskLoad {
             progress: load.progress.map(Into::into),
             is_throttled: load.is_throttled,
             buffered_bytes: load.buffered_bytes,
+            time: load.time.map(|time| TimeShares {
+                read: time.read,
+                convert: time.convert,
+                transform: time.transform,
+                write: time.write,
+            }),
         }
     }
 }
@@ -227,6 +282,11 @@ impl From<v1::WorkerLoad> for WorkerLoad {
             cpu_ms: process.cpu_ms,
             memory_budget_bytes: process.memory_budget_bytes,
             is_under_memory_pressure: process.is_under_memory_pressure,
+            plugins: process.plugins.map(|plugins| PluginProcessLoad {
+                count: plugins.count,
+                memory_bytes: plugins.memory_bytes,
+                cpu_ms: plugins.cpu_ms,
+            }),
         };
         Self {
             state: worker_state_name(worker.state()).map(str::to_owned),

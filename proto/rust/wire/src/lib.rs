@@ -9,6 +9,7 @@ pub mod v1 {
 pub mod assignment;
 pub mod convert;
 mod copy_checks;
+pub mod dead_letters;
 pub mod diagnostics;
 #[cfg(test)]
 mod golden;

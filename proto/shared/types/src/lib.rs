@@ -22,6 +22,7 @@ pub mod references;
 pub mod release;
 pub mod secrets;
 mod setting_error;
+pub mod spelling;
 pub mod sql;
 mod states;
 pub mod target;

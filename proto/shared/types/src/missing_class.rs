@@ -23,6 +23,9 @@ const SCRIPTED: [&str; 2] = [
     "io.debezium.transforms.Filter",
     "io.debezium.transforms.ContentBasedRouter",
 ];
+const MIRROR_PACKAGE: &str = "org.apache.kafka.connect.mirror.";
+/// MirrorMaker in the Kafka release of the Java host, whose libraries it uses.
+const MIRROR_COORDINATES: &str = "org.apache.kafka:connect-mirror:4.3.1";
 /// The Debezium connectors that the container image contains by default. See `deploy/docker/stage-debezium`.
 const IN_IMAGE: [&str; 3] = ["mongodb", "oracle", "sqlserver"];
 
@@ -50,6 +53,14 @@ pub fn install_advice(class: &str) -> Option<String> {
              In Towpath's container image, set `ENABLE_DEBEZIUM_SCRIPTING=true` instead."
                 .to_owned(),
         );
+    }
+
+    let short_name = class.strip_prefix(MIRROR_PACKAGE).unwrap_or(class);
+    if let "MirrorSource" | "MirrorCheckpoint" | "MirrorHeartbeat" = short_name.trim_end_matches("Connector")
+    {
+        return Some(format!(
+            "Run `towpath plugin install {MIRROR_COORDINATES}` on each worker."
+        ));
     }
 
     let (_, coordinates) = WELL_KNOWN
@@ -92,6 +103,31 @@ mod tests {
         );
         assert!(advice.contains("unverified"), "{advice}");
         assert_eq!(install_advice("io.debezium.connector.oracles.Source"), None);
+    }
+
+    #[test]
+    fn install_advice_names_the_mirror_maker_release_of_the_java_host() {
+        let (_, release) = MIRROR_COORDINATES.rsplit_once(':').unwrap();
+        let host = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../../data-plane/java-host/pom.xml"
+        );
+        assert!(
+            std::fs::read_to_string(host)
+                .unwrap()
+                .contains(&format!(">{release}<"))
+        );
+
+        for class in [
+            "org.apache.kafka.connect.mirror.MirrorSourceConnector",
+            "MirrorHeartbeat",
+        ] {
+            assert!(
+                install_advice(class).unwrap().contains(MIRROR_COORDINATES),
+                "{class}"
+            );
+        }
+        assert_eq!(install_advice("com.example.MirrorSourceConnector"), None);
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub fn lacks_setting(class: &str, key: &str, value: &str) -> bool {
     let value = value.trim();
     match key {
         "column.mask.none" => true,
+        "ownership.policy" => value != "shared",
         "look.back.ms" => value != "0",
         "unavailable.value.placeholder" => class.ends_with(".JdbcSinkConnector") && !value.is_empty(),
         "replace.null.with.default" => {
@@ -25,6 +26,10 @@ pub fn lacks_setting(class: &str, key: &str, value: &str) -> bool {
             let action = rule.rsplit_once('=').map(|(_, action)| action.trim());
             action.is_some_and(|action| action.eq_ignore_ascii_case("replace"))
         }),
+        _ if key.ends_with(".table.json.payload.empty.array.behavior") => {
+            !value.eq_ignore_ascii_case("ignore")
+        }
+        _ if key.ends_with(".json.array.elements.optional") => !value.eq_ignore_ascii_case("true"),
         _ => false,
     }
 }
@@ -40,6 +45,8 @@ mod tests {
             (CASTS, "a.replace=null", "decimal=decimal(9, 2), a.b = replace"),
             ("schema.evolution", "basic", "validate-only"),
             ("look.back.ms", " 0", "10"),
+            ("transforms.t.json.array.elements.optional", "true", "false"),
+            ("ownership.policy", "shared", "exclusive"),
             ("unavailable.value.placeholder", "", "?"),
         ] {
             assert!(!lacks_setting(sink, key, known), "{key}={known}");

@@ -3,9 +3,12 @@
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
-use towpath_testkit::{Process, Service, Services};
+use reqwest::{Method, StatusCode};
+use serde_json::json;
+use towpath_testkit::{Process, Service, Services, wait_until};
 
 use crate::programs::program;
+use crate::rest::Rest;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -169,4 +172,46 @@ async fn dev_listens_at_the_address_variable_and_reports_the_release_of_its_prog
     assert_eq!(String::from_utf8(version).unwrap(), expected);
     assert_eq!(info["towpath_version"], number);
     assert_eq!(info["version"], "4.3.1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn built_in_broker_replays_dead_letters_and_says_that_it_cannot_change_offsets() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = program("towpath");
+    command.args(["dev", "--rest-port=0", "--grpc-port=0"]);
+    let mut dev = Process::spawn(command, folder.path().join("dev.log")).unwrap();
+    let line = dev.wait_for_line("REST     http://", TIMEOUT).await.unwrap();
+    let rest = Rest::new(line.split_whitespace().last().unwrap().to_owned());
+
+    let [input, output] = ["in.txt", "out.txt"].map(|name| folder.path().join(name));
+    std::fs::write(&input, "{broken\n").unwrap();
+    let source = json!({
+        "connector.class": "FileStreamSource", "file": input, "topic": "lines", "value.converter": "StringConverter",
+    });
+    rest.create("source", source).await;
+    let sink = json!({
+        "connector.class": "FileStreamSink", "file": output, "topics": "lines",
+        "value.converter": "JsonConverter", "value.converter.schemas.enable": "false",
+        "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "lines-dlq",
+    });
+    rest.create("sink", sink).await;
+
+    let letters = "/connectors/sink/dead-letters";
+    let cause = || async { rest.get(letters).await["causes"].get(0).cloned() };
+    let listed = wait_until("a dead letter", TIMEOUT, cause).await.unwrap();
+    let edit = json!({"letters": listed["letters"], "value": {"format": "text", "text": "1"}});
+    let (status, body) = rest
+        .call(Method::POST, &format!("{letters}/replay"), Some(&edit))
+        .await;
+    assert_eq!(status, StatusCode::OK, "{body}");
+    assert_eq!(cause().await.unwrap()["replayed"], listed["letters"]);
+
+    rest.call(Method::PUT, "/connectors/sink/stop", None).await;
+    let partition = json!({"kafka_topic": "lines", "kafka_partition": 0});
+    let offsets = json!({"offsets": [{"partition": partition, "offset": {"kafka_offset": 0}}]});
+    for (method, body) in [(Method::PATCH, Some(&offsets)), (Method::DELETE, None)] {
+        let (status, body) = rest.call(method, "/connectors/sink/offsets", body).await;
+        assert_eq!(status, StatusCode::BAD_REQUEST, "{body}");
+        assert!(body.to_string().contains("built-in broker"), "{body}");
+    }
 }

@@ -9,6 +9,7 @@ mod iceberg;
 mod install;
 mod mirror;
 mod probe;
+mod processes;
 mod replica;
 mod scripting;
 mod stages;

@@ -5,6 +5,8 @@ mod formats;
 mod import;
 mod jdbc_source;
 mod live;
+mod ownership;
+mod shadow;
 
 use std::path::Path;
 use std::process::Command;
@@ -87,9 +89,14 @@ impl Machine {
     }
 
     async fn start_towpath(&mut self) {
+        self.start_towpath_with(&[]).await;
+    }
+
+    async fn start_towpath_with(&mut self, node_flags: &[&str]) {
         let mut control_plane = program("towpath-control-plane");
         control_plane
             .args(&self.control_plane)
+            .args(node_flags)
             .arg("--data-dir")
             .arg(self.folder.path().join("control-plane"));
         self.spawn(control_plane);

@@ -1,6 +1,7 @@
 //! A user taps a pipeline, edits and replays its dead letters, and rewinds the sink to a timestamp, using kcctl over
 //! gRPC and REST.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use reqwest::Method;
@@ -54,16 +55,56 @@ impl<'a> Pipeline<'a> {
     }
 
     pub(crate) async fn expect_delivered(&self, numbers: &[u32]) {
+        self.expect_values(numbers.iter().map(u32::to_string)).await;
+    }
+
+    /// Waits until the sink's file has each of these values exactly as often.
+    pub(crate) async fn expect_values(&self, values: impl Iterator<Item = String>) {
         let delivered = || async {
             let text = std::fs::read_to_string(self.cluster.file("out.txt")).unwrap_or_default();
             let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
             lines.sort();
             lines
         };
-        let expected: Vec<_> = numbers.iter().map(|n| format!("{{n={n}}}")).collect();
+        let mut expected: Vec<_> = values.map(|n| format!("{{n={n}}}")).collect();
+        expected.sort();
         wait_until_eq("the sink's file", TIMEOUT, expected, delivered)
             .await
             .unwrap();
+    }
+
+    /// Adds records with the values `word(number)`, which the sink rejects until [`Self::accept_words`].
+    pub(crate) fn append_words(&self, numbers: Range<u32>) {
+        let lines: Vec<_> = numbers
+            .map(|number| json!({"n": word(number)}).to_string())
+            .collect();
+        self.append(&lines.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+
+    /// Changes the sink's transform, and waits until the task uses it.
+    pub(crate) async fn accept_words(&self) {
+        self.run("stop connector SINK").await.unwrap();
+        // This waits for the task's last commit.
+        self.get("/offsets").await;
+        for line in [
+            "patch connector SINK -s transforms.cast.spec=n:string",
+            "resume connector SINK",
+        ] {
+            self.run(line).await.unwrap();
+        }
+    }
+
+    /// Waits until the dead letter with this offset exists.
+    pub(crate) async fn expect_dead_letter(&self, offset: u32) {
+        let newest = || async { self.get("/dead-letters?limit=1").await["causes"][0]["letters"].clone() };
+        wait_until_eq(
+            "the newest dead letter",
+            TIMEOUT,
+            json!([format!("0:{offset}")]),
+            newest,
+        )
+        .await
+        .unwrap();
     }
 
     /// Waits until the dead letters have these counts per cause.
@@ -122,6 +163,10 @@ impl<'a> Pipeline<'a> {
         let error = self.run(line).await.unwrap_err();
         assert!(error.contains(reason), "{line}: {error}");
     }
+}
+
+pub(crate) fn word(number: u32) -> String {
+    format!("w{number}")
 }
 
 async fn tap(pipeline: &Pipeline<'_>) {
@@ -217,12 +262,25 @@ async fn edit_and_replay(pipeline: &Pipeline<'_>) {
         .await
         .unwrap();
     pipeline.expect_dead_letters(&[4, 1]).await;
+    let causes = &pipeline.get("/dead-letters").await["causes"];
+    assert_eq!(causes[0]["replayed"].as_array().unwrap().len(), 2, "{causes}");
+    assert_eq!(causes[1]["replayed"], json!([broken]));
+    let shown = pipeline.read(&format!("get dead-letters SINK {broken}")).await;
+    assert!(shown.contains("has been replayed"), "{shown}");
+    let repeated = pipeline.read(&format!("replay SINK {broken}")).await;
+    assert!(
+        repeated.starts_with("Skipped 1 letter that was already replayed"),
+        "{repeated}"
+    );
+    pipeline
+        .refuses("replay SINK --cause 0000", "no dead letter has the cause")
+        .await;
 
     let records = pipeline.get("/records").await["records"]
         .as_array()
         .unwrap()
         .clone();
-    assert_eq!(records.len(), 9, "refused requests wrote nothing");
+    assert_eq!(records.len(), 9, "refused and repeated requests wrote nothing");
     let pair: Vec<_> = records
         .iter()
         .filter(|record| record["key"].to_string().contains("broken"))
@@ -291,4 +349,66 @@ async fn kcctl_taps_records_replays_edited_dead_letters_and_rewinds_a_sink() {
     edit_and_replay(&pipeline).await;
     rewind(&pipeline).await;
     stay_within_the_connector(&pipeline).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bulk_replay_sends_each_record_once_and_explains_the_others() {
+    const WORDS: u32 = 1_200;
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let name = unique_name("bulk");
+    let pipeline = Pipeline::start(&cluster, &name, &["{broken"]).await;
+    pipeline.expect_dead_letter(0).await;
+    pipeline.append_words(0..1);
+    pipeline.expect_dead_letter(1).await;
+
+    // Reading the topic again gives both records a second dead letter.
+    for line in [
+        "stop connector SINK",
+        "reset offsets SINK",
+        "resume connector SINK",
+    ] {
+        pipeline.run(line).await.unwrap();
+    }
+    pipeline.expect_dead_letter(3).await;
+    pipeline.append_words(1..WORDS);
+    pipeline.expect_dead_letter(WORDS + 2).await;
+    pipeline.accept_words().await;
+
+    let (code, out, error) = cluster.kcctl(&["replay", &name, "--all"]).await;
+    assert_eq!(code, Some(1), "{error}");
+    assert!(
+        error.contains("2 of the dead letters could not be replayed, and 1200 were sent"),
+        "{error}"
+    );
+    assert!(out.contains("Skipped letter 0:0: it would fail again"), "{out}");
+    assert!(
+        out.contains("its record has been replayed from dead letter 0:1\n"),
+        "{out}"
+    );
+    pipeline.expect_values((0..WORDS).map(word)).await;
+
+    // The marks outlive the control plane's process and the connector.
+    let sink = pipeline.get("/config").await;
+    pipeline.run("delete connector SINK").await.unwrap();
+    cluster.kill_control_plane().await;
+    cluster.rest.create(&name, sink).await;
+    let pipeline = Pipeline {
+        cluster: &cluster,
+        name: &name,
+    };
+    let cause = &pipeline.get("/dead-letters").await["causes"][0];
+    assert_eq!(cause["replayed"], cause["letters"]);
+    let replay = format!("replay SINK --cause {}", cause["id"].as_str().unwrap());
+    let repeated = pipeline.read(&replay).await;
+    assert!(
+        repeated.starts_with("Skipped 1201 letters that were already replayed"),
+        "{repeated}"
+    );
+
+    pipeline
+        .run(&format!("{replay} --again --before 2 REST"))
+        .await
+        .unwrap();
+    pipeline.expect_values((0..WORDS).chain([0]).map(word)).await;
 }

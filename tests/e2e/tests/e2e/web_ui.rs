@@ -1,7 +1,9 @@
 //! Tests the web UI at `/ui` in a real browser. Logins and roles are covered in `security/web_ui.rs`.
 
 mod cdc;
+mod edits;
 mod form;
+mod letters;
 mod operations;
 mod overview;
 mod pipeline_problems;
@@ -45,19 +47,22 @@ fn file_source(cluster: &Cluster) -> Value {
     json!({"connector.class": "FileStreamSource", "file": file, "topic": unique(cluster)})
 }
 
+/// Creates a SQLite database with the table `articles`, and returns its JDBC URL.
+fn create_database(cluster: &Cluster) -> String {
+    let database = cluster.file("articles.db");
+    let created = Command::new("python3")
+        .args(["-c", MAKE_TABLE])
+        .arg(&database)
+        .status();
+    assert!(created.unwrap().success());
+    format!("jdbc:sqlite:{}", database.display())
+}
+
 /// As in `towpath dev --demo`: a SQLite table, a topic, a file.
 async fn watch_the_demos_pipeline(cluster: &Cluster, browser: &Browser) {
-    let (database, name) = (cluster.file("articles.db"), unique(cluster));
-    assert!(
-        Command::new("python3")
-            .args(["-c", MAKE_TABLE])
-            .arg(&database)
-            .status()
-            .unwrap()
-            .success()
-    );
+    let name = unique(cluster);
     let source = json!({
-        "connector.class": "JdbcSourceConnector", "connection.url": format!("jdbc:sqlite:{}", database.display()),
+        "connector.class": "JdbcSourceConnector", "connection.url": create_database(cluster),
         "table.whitelist": "articles", "mode": "incrementing", "incrementing.column.name": "id", "topic.prefix": name,
     });
     cluster.rest.create(&format!("{name}-source"), source).await;
@@ -103,7 +108,7 @@ async fn create_with_a_typo(cluster: &Cluster, browser: &Browser) {
     browser.fill("Find or name a key", "task.max").await;
     browser.press("Add task.max", ENTER).await;
     browser.fill("task.max", "2").await;
-    browser.sees(".field .warn", "did you mean `tasks.max`?").await;
+    browser.sees(".field .warn", "did you mean tasks.max?").await;
     browser.press("Create", ENTER).await;
     browser.sees("[aria-label=Tasks]", "Running").await;
     browser

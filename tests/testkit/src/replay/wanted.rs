@@ -111,7 +111,8 @@ fn instead(n: u32) -> Option<Expected> {
             400,
             "Offset 999 is beyond the end of partition 0 of topic rec-topic. Give an offset from 0 to ",
         ),
-        188 | 189 => error_like(500, "Failed to alter consumer group offsets for connector snk"),
+        188 => exactly("Topic no-such-topic does not exist. Check `kafka_topic`."),
+        189 => exactly("Topic rec-topic has no partition 7. Give a `kafka_partition` from 0 to 0."),
         _ => None,
     }
 }

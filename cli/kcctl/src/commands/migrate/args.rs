@@ -5,17 +5,24 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::shadow::{self, ShadowArgs};
 use crate::args::{OutputArgs, durations};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MigrateCommand {
-    /// Shows where each connector runs, how Towpath would run it, and what is missing; changes nothing
+    /// Shows whether each connector is ready to move, differs in Towpath, or is blocked; changes nothing
     Plan {
         #[command(flatten)]
         scope: MigrationScope,
+        /// Explain each difference, and print the warnings and other notes
+        #[arg(short, long)]
+        verbose: bool,
         #[command(flatten)]
         output: OutputArgs,
     },
+    /// Runs connectors in Towpath beside Kafka Connect, and compares the results; writes nothing that production reads
+    #[command(after_help = shadow::EXAMPLES)]
+    Shadow(ShadowArgs),
     /// Moves connectors to Towpath one at a time; one that fails there is moved back
     Run(MoveArgs),
     /// Moves connectors back to Kafka Connect

@@ -1,7 +1,7 @@
 //! Determines how Towpath would run a configuration, by comparing the validation results of both clusters.
 
 use towpath_types::defaults::{self, CHANGED_DEFAULTS, ChangedDefault, Scope};
-use towpath_types::{ConnectorConfig, Implementation, TargetState};
+use towpath_types::{ConnectorConfig, ErrorCode, Implementation, TargetState};
 
 use super::args::AcceptedRisks;
 use super::sample;
@@ -13,6 +13,8 @@ use crate::failure::CommandError;
 const JAVA_HOST: &str = "java.host";
 const NO_JAVA: &str = "none";
 const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
+/// Parts of the names of the source classes whose records have no fields with defaults.
+const WITHOUT_FIELD_DEFAULTS: [&str; 2] = ["FileStreamSource", "Mirror"];
 
 #[derive(Default)]
 pub(super) struct Fit {
@@ -20,10 +22,40 @@ pub(super) struct Fit {
     pub(super) implementation: Option<Implementation>,
     /// Everything that Towpath refuses, or that the user has to accept first. Any of these blocks the move.
     pub(super) problems: Vec<String>,
+    /// What the problems are about, in words that follow "blocked by".
+    pub(super) blocked_by: Vec<String>,
     /// A sentence for each setting that differs. Configured values are omitted because they may be secrets.
     pub(super) differences: Vec<String>,
+    /// What the differences are about, in words that follow "differs in".
+    pub(super) differs_in: Vec<String>,
+    /// The validation's other warnings, and the checks that could not run.
+    pub(super) warnings: Vec<String>,
     /// A sentence about the sampled records that match Towpath's converters, if there are any.
     pub(super) sample: Option<String>,
+}
+
+impl Fit {
+    pub(super) fn blocked(cause: &str, problem: String) -> Self {
+        let mut fit = Self::default();
+        fit.add_problem(cause, problem);
+        fit
+    }
+
+    pub(super) fn add_problem(&mut self, cause: &str, problem: String) {
+        add_once(&mut self.blocked_by, cause);
+        self.problems.push(problem);
+    }
+
+    pub(super) fn add_difference(&mut self, aspect: &str, difference: String) {
+        add_once(&mut self.differs_in, aspect);
+        self.differences.push(difference);
+    }
+}
+
+fn add_once(list: &mut Vec<String>, item: &str) {
+    if !list.iter().any(|known| known == item) {
+        list.push(item.to_owned());
+    }
 }
 
 pub(super) async fn check(
@@ -34,10 +66,7 @@ pub(super) async fn check(
     accepted: AcceptedRisks,
 ) -> Result<Fit, CommandError> {
     let class = config.get("connector.class").unwrap_or_default();
-    let refused = |problem| Fit {
-        problems: vec![problem],
-        ..Fit::default()
-    };
+    let refused = |problem| Fit::blocked("its configuration", problem);
 
     let sampled = sample::request(sides, name, config).await;
     let validated = sampled.as_ref().unwrap_or(config);
@@ -47,7 +76,8 @@ pub(super) async fn check(
             let advice = error.class_advice().unwrap_or_else(|| {
                 "put its jars on `plugin.path` of Towpath's workers, or run `towpath plugin install` there".to_owned()
             });
-            return Ok(refused(format!("class `{class}` is missing: {advice}")));
+            let problem = format!("class `{class}` is missing: {advice}");
+            return Ok(Fit::blocked("a missing class", problem));
         }
         Err(ApiError::Refused {
             status: 400 | 500,
@@ -57,52 +87,41 @@ pub(super) async fn check(
         Err(error) => return Err(error.into()),
     };
 
-    if state == TargetState::Stopped && !has_schedule(config) {
-        here.assume_stopped();
+    if state == TargetState::Stopped {
+        if !has_schedule(config) {
+            here.assume_stopped();
+        }
+    } else {
+        // Towpath sees that the connector's replication slot is in use, but not that the original is the reader.
+        let codes = &here.error_codes;
+        here.warnings
+            .retain(|warning| codes.get(&warning.message) != Some(ErrorCode::ResourceInUse));
     }
 
     let findings = sampled.map(|_| sample::take_findings(&mut here.warnings));
-    let errors = here.errors();
-    let mut problems: Vec<_> = errors
-        .map(|(key, errors)| format!("`{key}`: {}", errors.join("; ")))
-        .collect();
-    let implementation = match here.error_count {
+    let mut fit = Fit::default();
+    for (key, errors) in here.errors() {
+        fit.add_problem(&format!("`{key}`"), format!("`{key}`: {}", errors.join("; ")));
+    }
+    fit.implementation = match here.error_count {
         0 => Some(implementation(sides, class, config, &here).await?),
-        count if problems.is_empty() => return Ok(refused(format!("its validation has {count} errors"))),
+        count if fit.problems.is_empty() => return Ok(refused(format!("its validation has {count} errors"))),
         _ => None,
     };
 
-    let mut differences = match sides.connect.cluster.validate(class, config).await {
+    let there = sides.connect.cluster.validate(class, config).await;
+    match &there {
         Ok(there) => {
-            if !accepted.accept_other_converter {
-                problems.extend(other_converters(config, &there, &here));
-            }
-            differences(config, &there, &here, implementation)
+            compare_converters(&mut fit, config, there, &here, accepted);
+            compare_keys(&mut fit, config, there, &here);
         }
-        Err(error) => vec![format!("the settings could not be compared: {error}")],
-    };
-
-    if let Some(implementation) = implementation {
-        differences.extend(changed_defaults(config, &here, implementation));
+        Err(error) => fit
+            .warnings
+            .push(format!("the settings could not be compared: {error}")),
     }
+    add_changed_defaults(&mut fit, config, &here);
+    add_warnings(&mut fit, there.as_ref().ok(), &here, accepted);
 
-    for warning in &here.warnings {
-        match warning.kind {
-            WarningKind::Unresolved if !accepted.accept_unresolved => problems.push(format!(
-                "{warning}; fix this on Towpath's workers, or pass `--accept-unresolved` if the text is intended"
-            )),
-            // Skip a blocking warning that validation has already reported as an error.
-            WarningKind::Blocking if here.errors().any(|(key, _)| key == warning.key) => {}
-            _ => differences.push(warning.to_string()),
-        }
-    }
-
-    let mut fit = Fit {
-        implementation,
-        problems,
-        differences,
-        sample: None,
-    };
     // Only a valid configuration is sampled.
     if here.error_count == 0 {
         sample::report(&mut fit, findings, accepted);
@@ -110,32 +129,66 @@ pub(super) async fn check(
     Ok(fit)
 }
 
+fn add_warnings(fit: &mut Fit, there: Option<&ConfigInfos>, here: &ConfigInfos, accepted: AcceptedRisks) {
+    let original_keys = there.map(ConfigInfos::defaults).unwrap_or_default();
+    for warning in &here.warnings {
+        let key = format!("`{}`", warning.key);
+        match warning.kind {
+            WarningKind::Unresolved if !accepted.accept_unresolved => fit.add_problem(
+                "an unresolved reference",
+                format!("{warning}; fix this on Towpath's workers, or pass `--accept-unresolved` if the text is intended"),
+            ),
+            // Skip a blocking warning that validation has already reported as an error.
+            WarningKind::Blocking if here.errors().any(|(key, _)| key == warning.key) => {}
+            WarningKind::Blocking | WarningKind::Unresolved => fit.add_difference(&key, warning.to_string()),
+            WarningKind::Unknown if original_keys.contains_key(warning.key.as_str()) => {
+                fit.add_difference(&key, warning.to_string());
+            }
+            WarningKind::Unknown | WarningKind::Worker | WarningKind::Advisory => {
+                fit.warnings.push(warning.to_string());
+            }
+        }
+    }
+}
+
 /// Reports the converters that the connector inherits from its worker and whose classes differ between the two
 /// clusters.
-fn other_converters(config: &ConnectorConfig, there: &ConfigInfos, here: &ConfigInfos) -> Vec<String> {
+fn compare_converters(
+    fit: &mut Fit,
+    config: &ConnectorConfig,
+    there: &ConfigInfos,
+    here: &ConfigInfos,
+    accepted: AcceptedRisks,
+) {
     let there = there.defaults();
     let here = here.defaults();
-    let differs = |key: &str| {
-        let old = there.get(key)?;
-        let new = here.get(key)?;
+    for key in CONVERTERS.into_iter().filter(|key| config.get(key).is_none()) {
+        let Some((old, new)) = there.get(key).zip(here.get(key)) else {
+            continue;
+        };
         // Older versions of Kafka Connect do not show the worker's converters, and a worker may use a short name.
-        let is_same = old.is_empty() || old == new || new.ends_with(&format!(".{old}"));
-        (!is_same && config.get(key).is_none()).then(|| {
-            format!(
-                "`{key}` defaults to `{old}` in Kafka Connect and to `{new}` in Towpath, so the format of records may \
-                 change; set it in the connector or on Towpath's workers, or pass `--accept-other-converter`"
-            )
-        })
-    };
-    CONVERTERS.into_iter().filter_map(differs).collect()
+        if old.is_empty() || old == new || new.ends_with(&format!(".{old}")) {
+            continue;
+        }
+
+        let difference = format!(
+            "`{key}` defaults to `{old}` in Kafka Connect and to `{new}` in Towpath, so the format of records may change"
+        );
+        if accepted.accept_other_converter {
+            fit.add_difference("converters", difference);
+        } else {
+            let fix = "set it in the connector or on Towpath's workers, or pass `--accept-other-converter`";
+            fit.add_problem("another converter", format!("{difference}; {fix}"));
+        }
+    }
 }
 
 /// Describes each default that gives other data than in Kafka Connect, with the setting that restores the original.
-fn changed_defaults(
-    config: &ConnectorConfig,
-    here: &ConfigInfos,
-    implementation: Implementation,
-) -> Vec<String> {
+fn add_changed_defaults(fit: &mut Fit, config: &ConnectorConfig, here: &ConfigInfos) {
+    let Some(implementation) = fit.implementation else {
+        return;
+    };
+
     let inherited = CONVERTERS.into_iter().filter(|key| config.get(key).is_none());
     let inherited: Vec<&str> = inherited.collect();
     let mut whole = config.clone();
@@ -154,16 +207,22 @@ fn changed_defaults(
     let mut found = defaults::affecting(&whole);
     found.retain(|(_, changed)| !keeps_defaults(changed));
 
-    let describe = |(key, changed): (String, &ChangedDefault)| {
+    // A converter's defaults concern only the nulls in fields.
+    let class = config.get("connector.class").unwrap_or_default();
+    if WITHOUT_FIELD_DEFAULTS.iter().any(|name| class.contains(name)) && config.get("transforms").is_none() {
+        found.retain(|(_, changed)| !matches!(changed.scope, Scope::Converters(_)));
+    }
+
+    for (key, changed) in found {
         let is_inherited = inherited.iter().any(|converter| key.starts_with(converter));
-        format!(
+        let difference = format!(
             "in Towpath, {}; for the original behavior, set `{key}={}`{}",
             changed.behavior,
             changed.original,
             if is_inherited { " on the workers" } else { "" }
-        )
-    };
-    found.into_iter().map(describe).collect()
+        );
+        fit.add_difference(changed.aspect, difference);
+    }
 }
 
 /// Determines whether Towpath would run the connector natively or in Java, which a validation response does not say.
@@ -192,39 +251,31 @@ async fn implementation(
     })
 }
 
-fn differences(
-    config: &ConnectorConfig,
-    there: &ConfigInfos,
-    here: &ConfigInfos,
-    implementation: Option<Implementation>,
-) -> Vec<String> {
+/// Reports the keys that only the original knows, and those whose defaults differ.
+fn compare_keys(fit: &mut Fit, config: &ConnectorConfig, there: &ConfigInfos, here: &ConfigInfos) {
     let has_warning = |key: &str| here.warnings.iter().any(|warning| warning.key == key);
-    let is_explained = |key: &str| CHANGED_DEFAULTS.iter().any(|changed| key.ends_with(changed.key));
+    let is_explained = |key: &str| {
+        CONVERTERS.contains(&key) || CHANGED_DEFAULTS.iter().any(|changed| key.ends_with(changed.key))
+    };
     let here = here.defaults();
 
     // Native plugins have their own version numbers, which are unrelated to those of the jars.
+    let is_java = fit.implementation == Some(Implementation::Java);
     let is_comparable = |key: &str| match key {
-        "connector.plugin.version" => implementation == Some(Implementation::Java),
+        "connector.plugin.version" => is_java,
         _ => !key.ends_with(".plugin.version"),
     };
-    let shown = |value: &str| {
-        if value.is_empty() {
-            "nothing".to_owned()
-        } else {
-            format!("`{value}`")
-        }
-    };
+    // A plugin that declares no default derives the value in its code, so there is nothing to compare.
+    let differ = |old: &str, new: &str| !old.is_empty() && !new.is_empty() && !new.eq_ignore_ascii_case(old);
 
-    let difference = |(key, old): (&str, &str)| match (config.contains_key(key), here.get(key)) {
-        (true, None) if !has_warning(key) => Some(format!("`{key}` is set, but Towpath does not know it")),
-        (false, Some(&new)) if !new.eq_ignore_ascii_case(old) && is_comparable(key) && !is_explained(key) => {
-            Some(format!(
-                "`{key}` defaults to {} in Kafka Connect and to {} in Towpath",
-                shown(old),
-                shown(new)
-            ))
-        }
-        _ => None,
-    };
-    there.defaults().into_iter().filter_map(difference).collect()
+    for (key, old) in there.defaults() {
+        let difference = match (config.contains_key(key), here.get(key)) {
+            (true, None) if !has_warning(key) => format!("`{key}` is set, but Towpath does not know it"),
+            (false, Some(new)) if differ(old, new) && is_comparable(key) && !is_explained(key) => {
+                format!("`{key}` defaults to `{old}` in Kafka Connect and to `{new}` in Towpath")
+            }
+            _ => continue,
+        };
+        fit.add_difference(&format!("`{key}`"), difference);
+    }
 }

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use towpath_rest::shell_word;
-use towpath_types::TargetState;
 use towpath_types::debezium::native_connector;
+use towpath_types::{ConnectorConfig, TargetState};
 
 use super::args::{AcceptedRisks, OffsetsFrom};
 use super::journal::{Entry, Journal, checksum};
@@ -57,7 +57,7 @@ impl Handover<'_> {
 
         self.start(entry).await?;
         self.warn_of_record_errors(to).await;
-        if to == Side::Towpath && self.is_native_cdc_source().await {
+        if to == Side::Towpath && self.is_verifiable().await {
             self.say(&format!(
                 "to check that no change was lost, run `kcctl verify {}`",
                 sanitize_line(&shell_word(self.name))
@@ -102,8 +102,8 @@ impl Handover<'_> {
             if !fit.problems.is_empty() {
                 return Err(MigrateError::Unfit(fit.problems).into());
             }
-            for difference in fit.differences {
-                self.warn(&difference);
+            for warning in fit.differences.iter().chain(&fit.warnings) {
+                self.warn(warning);
             }
             if let Some(sample) = fit.sample {
                 self.say(&sanitize_line(&sample));
@@ -194,9 +194,9 @@ impl Handover<'_> {
         }
     }
 
-    /// Whether the connector is a native CDC source. Returns `false` instead of an error if that is unknown, because
-    /// the move has already succeeded.
-    async fn is_native_cdc_source(&self) -> bool {
+    /// Whether the connector is a native CDC source whose topics should equal its tables. Returns `false` instead of an
+    /// error if that is unknown, because the move has already succeeded.
+    async fn is_verifiable(&self) -> bool {
         let cluster = &self.sides.towpath.cluster;
         let Ok(connector) = cluster.connector(self.name).await else {
             return false;
@@ -204,6 +204,7 @@ impl Handover<'_> {
         let class = connector.config.get("connector.class").unwrap_or_default();
         let is_native = |chosen: String| chosen.eq_ignore_ascii_case("native");
         native_connector(class).is_some()
+            && sends_every_row(&connector.config)
             && cluster
                 .status(self.name)
                 .await
@@ -223,4 +224,16 @@ impl Handover<'_> {
             .printer
             .warning(&sanitize_line(&format!("{}: {text}", self.name)));
     }
+}
+
+/// Whether a CDC source is sure to send all rows and all their changes. A transform, such as the outbox router, may drop
+/// some.
+fn sends_every_row(config: &ConnectorConfig) -> bool {
+    let is_one_of = |key: &str, values: &[&str]| {
+        let value = config.get(key).unwrap_or_default().trim();
+        value.is_empty() || values.iter().any(|known| known.eq_ignore_ascii_case(value))
+    };
+    is_one_of("transforms", &[])
+        && is_one_of("snapshot.mode", &["initial", "always", "when_needed"])
+        && is_one_of("skipped.operations", &["none", "t"])
 }

@@ -1,25 +1,31 @@
-//! `migrate plan`: prints, for each connector, what `migrate run` would do and what would block it.
+//! `migrate plan`: prints a verdict for each connector: whether it is ready to move, differs in Towpath, or is blocked.
 
 use serde::Serialize;
 use towpath_types::debezium::DEBEZIUM_VERSION;
 use towpath_types::{Implementation, TargetState};
 
 use super::args::AcceptedRisks;
+use super::fit::Fit;
 use super::journal::Journal;
 use super::sides::Sides;
 use super::{debezium, fit, place};
 use crate::args::OutputArgs;
-use crate::failure::{CommandError, Side};
+use crate::failure::{CommandError, MigrateError, Side};
 use crate::output::{self, Format};
+use crate::printer::Printer;
 use crate::table::{self, Column};
 use crate::untrusted_text::{sanitize, sanitize_line};
 
-const COLUMNS: [Column; 4] = [
+const COLUMNS: [Column; 5] = [
     Column::new("NAME"),
     Column::new("CLUSTER"),
     Column::states("TARGET STATE"),
-    Column::new("PLAN"),
+    // These cells are single words, so each connector keeps to one line.
+    Column::new("PLUGIN").wrapped(),
+    Column::new("VERDICT"),
 ];
+/// The number of causes or differences that a verdict names. The others are counted.
+const MAX_NAMED: usize = 3;
 
 #[derive(Default, Serialize)]
 struct Line<'a> {
@@ -29,8 +35,13 @@ struct Line<'a> {
     unfinished: bool,
     /// Whether Towpath would run the connector natively or in Java. Set only if the connector is ready to move.
     implementation: Option<Implementation>,
+    blocked_by: Vec<String>,
+    differs_in: Vec<String>,
     problems: Vec<String>,
+    /// The differences, followed by the warnings and the Debezium release.
     differences: Vec<String>,
+    #[serde(skip)]
+    warning_count: usize,
     /// Describes the sampled records that match Towpath's converters.
     sample: Option<String>,
 }
@@ -40,6 +51,7 @@ pub(super) async fn print(
     journal: &Journal,
     names: &[String],
     accepted: AcceptedRisks,
+    verbose: bool,
     output: OutputArgs,
 ) -> Result<(), CommandError> {
     let printer = sides.towpath.printer;
@@ -53,29 +65,65 @@ pub(super) async fn print(
         };
         match line.fill(sides, journal, accepted).await {
             Ok(()) => {}
-            Err(CommandError::Migrate(error)) => line.problems.push(format!("{error}; {}", error.hint())),
+            Err(CommandError::Migrate(error)) => {
+                line.add(Fit::blocked(cause(&error), format!("{error}; {}", error.hint())));
+            }
             Err(failure) => return Err(failure),
         }
         lines.push(line);
     }
 
-    let format = output.format();
-    if format == Format::Table {
-        let rows: Vec<_> = lines.iter().map(Line::row).collect();
-        printer.line(&table::render(&COLUMNS, &rows, printer.style()));
-        for line in &lines {
-            for remark in line.problems.iter().chain(&line.differences).chain(&line.sample) {
-                printer.line(&sanitize(&format!("{}: {remark}", line.name)));
-            }
-        }
-    } else {
-        output::print(printer, format, &lines);
+    match output.format() {
+        Format::Table => print_table(printer, &lines, verbose),
+        format => output::print(printer, format, &lines),
     }
 
     if lines.iter().all(|line| line.problems.is_empty()) {
         Ok(())
     } else {
         Err(CommandError::Reported)
+    }
+}
+
+fn print_table(printer: &Printer, lines: &[Line<'_>], verbose: bool) {
+    let rows: Vec<_> = lines.iter().map(Line::row).collect();
+    printer.line(&table::render(&COLUMNS, &rows, printer.style()));
+
+    for line in lines {
+        let notes = line.differences.iter().chain(&line.sample).filter(|_| verbose);
+        for remark in line.problems.iter().chain(notes) {
+            printer.line(&sanitize(&format!("{}: {remark}", line.name)));
+        }
+    }
+
+    let has_more = |line: &Line<'_>| !line.differs_in.is_empty() || line.warning_count > 0;
+    if !verbose && lines.iter().any(has_more) {
+        printer.status("add `--verbose` to see each difference and warning");
+    }
+}
+
+/// Names the subject of an error, in words that follow "blocked by".
+fn cause(error: &MigrateError) -> &'static str {
+    if matches!(
+        error,
+        MigrateError::NameConflict
+            | MigrateError::Edited(_)
+            | MigrateError::Hidden(_)
+            | MigrateError::Unfit(_)
+    ) {
+        "its configuration"
+    } else {
+        "its state"
+    }
+}
+
+/// Names the first items, and counts the others.
+fn summary(items: &[String]) -> String {
+    let (named, others) = items.split_at(items.len().min(MAX_NAMED));
+    let named = sanitize_line(&named.join(", "));
+    match others.len() {
+        0 => named,
+        count => format!("{named} and {count} more"),
     }
 }
 
@@ -90,35 +138,64 @@ impl Line<'_> {
         let entry = place::locate(sides, self.name, recorded).await?;
         self.cluster = Some(entry.owner);
         self.target_state = Some(entry.state);
+        if entry.owner == Side::Towpath {
+            return Ok(());
+        }
 
-        if entry.owner == Side::Connect {
-            let configs = place::configs(sides, self.name, entry.owner, recorded).await?;
-            let config = debezium::with_version(sides, self.name, &configs.current).await?;
-            let fit = fit::check(sides, self.name, &config, entry.state, accepted).await?;
-            self.implementation = fit.implementation.filter(|_| fit.problems.is_empty());
-            self.problems = fit.problems;
-            self.differences = fit.differences;
-            self.sample = fit.sample;
-            if let Some(version) = config.get(DEBEZIUM_VERSION).filter(|_| config != configs.current) {
-                self.differences.push(format!(
-                    "`{DEBEZIUM_VERSION}` is set to `{version}`, the release in Kafka Connect"
-                ));
-            }
-            if entry.had_failed {
-                self.differences
-                    .push("it has failed in Kafka Connect, and may fail in Towpath too".to_owned());
-            }
+        let configs = place::configs(sides, self.name, entry.owner, recorded).await?;
+        let config = debezium::with_version(sides, self.name, &configs.current).await?;
+        let mut fit = fit::check(sides, self.name, &config, entry.state, accepted).await?;
+        if entry.had_failed {
+            fit.warnings
+                .push("it has failed in Kafka Connect, and may fail in Towpath too".to_owned());
+        }
+        self.add(fit);
+
+        if let Some(version) = config.get(DEBEZIUM_VERSION).filter(|_| config != configs.current) {
+            self.differences.push(format!(
+                "`{DEBEZIUM_VERSION}` is set to `{version}`, the release in Kafka Connect"
+            ));
         }
         Ok(())
     }
 
+    fn add(&mut self, fit: Fit) {
+        self.implementation = fit.implementation.filter(|_| fit.problems.is_empty());
+        self.blocked_by = fit.blocked_by;
+        self.differs_in = fit.differs_in;
+        self.problems = fit.problems;
+        self.warning_count = fit.warnings.len();
+        self.differences = [fit.differences, fit.warnings].concat();
+        self.sample = fit.sample;
+    }
+
+    fn verdict(&self) -> String {
+        if self.unfinished {
+            return "unfinished move".to_owned();
+        }
+        if !self.blocked_by.is_empty() {
+            return format!("blocked by {}", summary(&self.blocked_by));
+        }
+        if self.cluster == Some(Side::Towpath) {
+            return "moved".to_owned();
+        }
+
+        let verdict = match &self.differs_in[..] {
+            [] => "ready".to_owned(),
+            aspects => format!("differs in {}", summary(aspects)),
+        };
+        match self.warning_count {
+            0 => verdict,
+            1 => format!("{verdict} (1 warning)"),
+            count => format!("{verdict} ({count} warnings)"),
+        }
+    }
+
     fn row(&self) -> Vec<String> {
-        let plan = match self.implementation {
-            _ if self.unfinished => "unfinished move",
-            _ if !self.problems.is_empty() => "cannot move",
-            Some(Implementation::Native) => "runs natively",
-            Some(Implementation::Java) => "runs as a Java plugin",
-            None => "moved",
+        let plugin = match self.implementation {
+            Some(Implementation::Native) => "native",
+            Some(Implementation::Java) => "Java",
+            None => "",
         };
         vec![
             sanitize_line(self.name),
@@ -126,7 +203,8 @@ impl Line<'_> {
             self.target_state
                 .map(|state| state.to_string())
                 .unwrap_or_default(),
-            plan.to_owned(),
+            plugin.to_owned(),
+            self.verdict(),
         ]
     }
 }

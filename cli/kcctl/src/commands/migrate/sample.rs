@@ -15,6 +15,7 @@ const PREFIX: &str = "towpath.sample.";
 const MISMATCH: &str = "towpath.sample.mismatch";
 const CHECKED: &str = "towpath.sample.checked";
 
+const FORMAT: &str = "the record format";
 const NOT_CHECKED: &str = "the record format was not checked";
 
 /// Returns the configuration with the request added.
@@ -48,24 +49,25 @@ pub(super) fn report(fit: &mut Fit, findings: Result<Vec<ConfigWarning>, ApiErro
     let findings = match findings {
         Ok(findings) if findings.is_empty() => {
             return fit
-                .differences
+                .warnings
                 .push(format!("{NOT_CHECKED}: upgrade Towpath's workers"));
         }
         Ok(findings) => findings,
         Err(error) => {
             let reason = format!("Kafka Connect does not report the connector's topics: {error}");
-            return fit.differences.push(format!("{NOT_CHECKED}: {reason}"));
+            return fit.warnings.push(format!("{NOT_CHECKED}: {reason}"));
         }
     };
 
     for ConfigWarning { key, message, .. } in findings {
         match key.as_str() {
             CHECKED => fit.sample = Some(message),
-            MISMATCH if !accepted.accept_other_converter => fit.problems.push(format!(
-                "{message}; fix the converter in the connector or on Towpath's workers, or pass \
-                 `--accept-other-converter`"
-            )),
-            _ => fit.differences.push(message),
+            MISMATCH if accepted.accept_other_converter => fit.add_difference(FORMAT, message),
+            MISMATCH => {
+                let fix = "fix the converter in the connector or on Towpath's workers, or pass `--accept-other-converter`";
+                fit.add_problem(FORMAT, format!("{message}; {fix}"));
+            }
+            _ => fit.warnings.push(message),
         }
     }
 }

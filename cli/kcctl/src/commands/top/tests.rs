@@ -36,7 +36,7 @@ fn rates_use_the_previous_sample_and_the_worker_clock() {
     let now = load(104, 1_400);
     let rate = |of_in, of_out| (Cell::Rate(Some(of_in)), Cell::Rate(Some(of_out)));
     assert_eq!(rates(&now, Some(&load(100, 1_000))), rate(100.0, 50.0));
-    assert_eq!(rates(&now, None), rate(3.0, 1.0), "of the last minute");
+    assert_eq!(rates(&now, None), rate(3.0, 1.0), "the server's own rates");
     assert_eq!(
         rates(&now, Some(&load(100, 2_000))),
         rate(3.0, 1.0),
@@ -73,7 +73,7 @@ fn connector_row_sums_its_tasks_and_shows_unknown_values_as_a_dash() {
         serde_json::json!(documents),
         serde_json::json!([{"name": "orders", "type": "sink", "state": "RUNNING", "tasks": {"RUNNING": 2},
             "in_per_second": 6.0, "out_per_second": 2.0, "lag": 81, "errors": 1, "retries": 0,
-            "slot_lag_bytes": null, "snapshot": null}])
+            "time_percent": null, "slot_lag_bytes": null, "snapshot": null}])
     );
 }
 
@@ -92,6 +92,46 @@ fn source_lag_and_snapshot_progress_get_columns_when_a_task_reports_them() {
             "{lines:?}"
         );
     }
+}
+
+#[test]
+fn time_column_names_the_longest_steps_and_averages_the_tasks() {
+    let mut load = load(100, 10);
+    for (task, (read, write)) in load.connectors[0]
+        .tasks
+        .iter_mut()
+        .zip([(0.08, 0.9), (0.98, 0.0)])
+    {
+        let time = serde_json::json!({"read": read, "convert": 0.02, "transform": 0.0, "write": write});
+        task.load.as_mut().unwrap().time = serde_json::from_value(time).unwrap();
+    }
+
+    let lines = View::Tasks.table(&load, None, &[]).lines();
+    assert!(lines[0].ends_with("RETRIES  TIME"), "{lines:?}");
+    assert!(lines[1].ends_with("0  write 90 %, read 8 %"), "{lines:?}");
+    assert_eq!(
+        View::Connectors.table(&load, None, &[]).documents()[0]["time_percent"],
+        serde_json::json!({"read": 53.0, "convert": 2.0, "transform": 0.0, "write": 45.0})
+    );
+}
+
+#[test]
+fn worker_row_counts_its_plugin_processes() {
+    let with_jvm = |uptime_s: u64| {
+        let mut load = load(uptime_s, 10);
+        let plugins = serde_json::json!({"count": 1, "memory_bytes": 240_000_000, "cpu_ms": uptime_s * 500});
+        load.workers[0].process.as_mut().unwrap().plugins = serde_json::from_value(plugins).unwrap();
+        load
+    };
+
+    let lines = View::Workers
+        .table(&with_jvm(104), Some(&with_jvm(100)), &[])
+        .lines();
+    assert!(
+        lines[0].ends_with("MEMORY   CPU  PLUGIN MEMORY  PROBLEM"),
+        "{lines:?}"
+    );
+    assert!(lines[1].ends_with("290 MB  75 %         240 MB"), "{lines:?}");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use clap::ValueEnum;
 use serde_json::{Map, Value, json};
-use towpath_rest::load::{ConnectorTask, Load, ProcessLoad, TaskLoad, WorkerLoad};
+use towpath_rest::load::{ConnectorTask, Load, ProcessLoad, TaskLoad, TimeShares, WorkerLoad};
 
 use crate::commands::progress;
 use crate::untrusted_text::sanitize_line;
@@ -12,6 +12,8 @@ use crate::untrusted_text::sanitize_line;
 /// Samples closer together than this do not give a meaningful rate.
 const MIN_BETWEEN_MS: u64 = 500;
 const GAP: &str = "  ";
+/// The `TIME` column omits steps with a smaller share.
+const MIN_SHOWN_PERCENT: f64 = 5.0;
 
 /// The columns by which `top` can sort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -53,8 +55,12 @@ pub(super) enum Cell {
     Bytes(Option<u64>),
     /// A number of bytes that most rows do not have, so `None` is shown as an empty cell.
     Size(Option<u64>),
+    /// Like `Bytes`, but `None` is shown as an empty cell.
+    Megabytes(Option<u64>),
     /// A percentage of one CPU core.
     Percent(Option<f64>),
+    /// The percentage of the time that each step took. Empty if it is unknown.
+    Time(Vec<(&'static str, f64)>),
 }
 
 pub(super) struct Table {
@@ -66,7 +72,8 @@ const fn column(header: &'static str, key: &'static str, sort: Option<SortBy>) -
     Column { header, key, sort }
 }
 
-// These two columns are shown only if some task reports a value.
+// These columns are shown only if some task reports a value.
+const TIME: Column = column("TIME", "time_percent", None);
 const SOURCE_LAG: Column = column("SOURCE LAG", "slot_lag_bytes", None);
 const SNAPSHOT: Column = column("SNAPSHOT", "snapshot", None);
 
@@ -80,6 +87,7 @@ const CONNECTORS: &[Column] = &[
     column("LAG", "lag", Some(SortBy::Lag)),
     column("ERRORS", "errors", Some(SortBy::Errors)),
     column("RETRIES", "retries", Some(SortBy::Retries)),
+    TIME,
     SOURCE_LAG,
     SNAPSHOT,
 ];
@@ -93,6 +101,7 @@ const TASKS: &[Column] = &[
     column("LAG", "lag", Some(SortBy::Lag)),
     column("ERRORS", "errors", Some(SortBy::Errors)),
     column("RETRIES", "retries", Some(SortBy::Retries)),
+    TIME,
     SOURCE_LAG,
     SNAPSHOT,
 ];
@@ -107,7 +116,8 @@ const WORKERS: &[Column] = &[
     column("ERRORS", "errors", Some(SortBy::Errors)),
     column("MEMORY", "memory_bytes", Some(SortBy::Memory)),
     column("CPU", "cpu_percent", Some(SortBy::Cpu)),
-    // This column is shown only if some worker has a problem.
+    // These columns are shown only if some worker has a value.
+    column("PLUGIN MEMORY", "plugin_memory_bytes", None),
     column("PROBLEM", "problem", None),
 ];
 
@@ -126,7 +136,7 @@ impl View {
     }
 
     /// Builds the table. Rates are computed since the earlier sample `before`; without it, they are the server's
-    /// averages over about the last minute.
+    /// averages over the last 10 seconds.
     pub(super) fn table(self, load: &Load, before: Option<&Load>, names: &[String]) -> Table {
         let numbers = Numbers::between(load, before);
         let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
@@ -152,7 +162,7 @@ impl View {
                     let mut row = vec![
                         text(&connector.name),
                         text(connector.kind.as_deref().unwrap_or_default()),
-                        text(&connector.state),
+                        text(connector.shown_state()),
                         Cell::States(states),
                     ];
                     row.extend(sum.cells());
@@ -207,6 +217,10 @@ fn worker_row(load: &Load, numbers: &Numbers<'_>, worker: &WorkerLoad) -> Vec<Ce
     let sum = Sum::from_loads(tasks);
     // A worker that responded but runs no tasks has a rate of 0, not an unknown rate.
     let idle = worker.process.is_some().then_some(0.0);
+    let plugin_bytes = worker
+        .process
+        .and_then(|process| Some(process.plugins?.memory_bytes));
+    let own_bytes = worker.process.and_then(|process| process.memory_bytes);
     vec![
         text(&worker.name),
         text(&worker.version),
@@ -215,8 +229,9 @@ fn worker_row(load: &Load, numbers: &Numbers<'_>, worker: &WorkerLoad) -> Vec<Ce
         Cell::Rate(sum.in_per_second.or(idle)),
         Cell::Rate(sum.out_per_second.or(idle)),
         Cell::Count(sum.errors.or(worker.process.map(|_| 0))),
-        Cell::Bytes(worker.process.and_then(|process| process.memory_bytes)),
+        Cell::Bytes(own_bytes.map(|bytes| bytes + plugin_bytes.unwrap_or(0))),
         Cell::Percent(numbers.cpu_percent(&worker.name)),
+        Cell::Megabytes(plugin_bytes),
         Cell::Text(problem_of(worker).unwrap_or_default()),
     ]
 }
@@ -282,15 +297,21 @@ impl<'a> Numbers<'a> {
         (millis >= MIN_BETWEEN_MS).then(|| as_float(millis) / 1_000.0)
     }
 
-    /// Returns the CPU usage since the previous sample, or else since the worker started.
+    /// Returns the CPU usage of a worker and its plugin processes since the previous sample, or else since its start.
     fn cpu_percent(&self, worker: &str) -> Option<f64> {
         let now = self.processes.get(worker)?;
         let since = || {
             let before = self.earlier_processes.get(worker)?;
-            let used = now.cpu_ms?.checked_sub(before.cpu_ms?)?;
-            Some(as_float(used) / 10.0 / self.seconds_between(worker)?)
+            let own = now.cpu_ms?.checked_sub(before.cpu_ms?)?;
+            // A sample without plugin processes lacks the time of earlier ones, so it cannot be compared.
+            let plugins = now.plugins.zip(before.plugins);
+            let plugins = plugins.map_or(0, |(now, before)| now.cpu_ms.saturating_sub(before.cpu_ms));
+            Some(as_float(own + plugins) / 10.0 / self.seconds_between(worker)?)
         };
-        since().or_else(|| Some(as_float(now.cpu_ms?) * 100.0 / as_float(now.uptime_ms.max(1))))
+        since().or_else(|| {
+            let total = now.cpu_ms? + now.plugins.map_or(0, |plugins| plugins.cpu_ms);
+            Some(as_float(total) * 100.0 / as_float(now.uptime_ms.max(1)))
+        })
     }
 }
 
@@ -310,6 +331,7 @@ struct Sum {
     /// The largest lag, because the tasks of a connector read the same log.
     lag_bytes: Option<u64>,
     snapshots: Vec<String>,
+    times: Vec<TimeShares>,
 }
 
 impl Sum {
@@ -320,6 +342,7 @@ impl Sum {
             *sum.out_per_second.get_or_insert(0.0) += load.out_per_second;
             *sum.errors.get_or_insert(0) += load.errors;
             *sum.retries.get_or_insert(0) += load.retries;
+            sum.times.extend(load.time);
             if let Some(lag) = load.lag {
                 *sum.lag.get_or_insert(0) += lag;
             }
@@ -331,13 +354,30 @@ impl Sum {
         sum
     }
 
-    fn cells(&self) -> [Cell; 7] {
+    /// Returns the mean over the tasks of each step's percentage.
+    fn time(&self) -> Cell {
+        if self.times.is_empty() {
+            return Cell::Time(Vec::new());
+        }
+        let mean = |share: fn(&TimeShares) -> f64| {
+            (self.times.iter().map(share).sum::<f64>() * 100.0 / as_float(self.times.len() as u64)).round()
+        };
+        Cell::Time(vec![
+            ("read", mean(|time| time.read)),
+            ("convert", mean(|time| time.convert)),
+            ("transform", mean(|time| time.transform)),
+            ("write", mean(|time| time.write)),
+        ])
+    }
+
+    fn cells(&self) -> [Cell; 8] {
         [
             Cell::Rate(self.in_per_second),
             Cell::Rate(self.out_per_second),
             Cell::Count(self.lag),
             Cell::Count(self.errors),
             Cell::Count(self.retries),
+            self.time(),
             Cell::Size(self.lag_bytes),
             Cell::Text(self.snapshots.join("; ")),
         ]
@@ -418,15 +458,17 @@ impl Table {
 
 impl Cell {
     fn is_number(&self) -> bool {
-        !matches!(self, Self::Text(_) | Self::States(_))
+        !matches!(self, Self::Text(_) | Self::States(_) | Self::Time(_))
     }
 
     /// Returns the sort value. Unknown values sort last.
     fn number(&self) -> f64 {
         match self {
-            Self::Count(number) | Self::Bytes(number) | Self::Size(number) => number.map(as_float),
+            Self::Count(number) | Self::Bytes(number) | Self::Size(number) | Self::Megabytes(number) => {
+                number.map(as_float)
+            }
             Self::Rate(number) | Self::Percent(number) => *number,
-            Self::Text(_) | Self::States(_) => None,
+            Self::Text(_) | Self::States(_) | Self::Time(_) => None,
         }
         .unwrap_or(-1.0)
     }
@@ -436,7 +478,11 @@ impl Cell {
             Self::Text(text) if text.is_empty() => Value::Null,
             Self::Text(text) => json!(text),
             Self::States(states) => json!(states),
-            Self::Count(number) | Self::Bytes(number) | Self::Size(number) => json!(number),
+            Self::Time(steps) if steps.is_empty() => Value::Null,
+            Self::Time(steps) => steps.iter().copied().collect(),
+            Self::Count(number) | Self::Bytes(number) | Self::Size(number) | Self::Megabytes(number) => {
+                json!(number)
+            }
             Self::Rate(number) | Self::Percent(number) => {
                 json!(number.map(|number| (number * 10.0).round() / 10.0))
             }
@@ -452,13 +498,32 @@ impl Cell {
                 let states = states.iter().map(|(state, count)| format!("{count} {state}"));
                 states.collect::<Vec<_>>().join(", ")
             }
+            Self::Time(steps) if steps.is_empty() => String::new(),
+            Self::Time(steps) => or_unknown(longest_steps(steps)),
             Self::Count(number) => or_unknown(number.map(|number| number.to_string())),
             Self::Rate(number) => or_unknown(number.map(rate)),
-            Self::Bytes(number) => or_unknown(number.map(|bytes| format!("{:.0} MB", as_float(bytes) / 1e6))),
+            Self::Bytes(number) => or_unknown(number.map(megabytes)),
+            Self::Megabytes(number) => number.map(megabytes).unwrap_or_default(),
             Self::Size(number) => number.map(progress::size).unwrap_or_default(),
             Self::Percent(number) => or_unknown(number.map(|number| format!("{number:.0} %"))),
         }
     }
+}
+
+fn megabytes(bytes: u64) -> String {
+    format!("{:.0} MB", as_float(bytes) / 1e6)
+}
+
+/// Lists the steps that take a noticeable share, the longest first. A paused or throttled task may have none.
+fn longest_steps(steps: &[(&str, f64)]) -> Option<String> {
+    let mut steps = steps.to_vec();
+    steps.retain(|(_, percent)| *percent >= MIN_SHOWN_PERCENT);
+    steps.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+
+    let shown = steps
+        .iter()
+        .map(|(step, percent)| format!("{step} {percent:.0} %"));
+    shown.reduce(|first, next| format!("{first}, {next}"))
 }
 
 /// Formats a rate with one decimal below 100, and none above.

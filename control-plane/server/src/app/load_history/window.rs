@@ -56,12 +56,14 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    pub(super) fn from_task(is_sink: bool, load: &v1::TaskLoad, error_rate: Option<f64>) -> Self {
+    pub(super) fn from_task(is_sink: bool, load: &v1::TaskLoad, rates: Option<Rates>) -> Self {
+        // The task's own rate covers only the last seconds, so it misses the bursts between two samples.
+        let delivered = rates.map_or(load.out_per_second, |rates| rates.delivered);
         Self {
-            source_rate: Figure::new((!is_sink).then_some(load.out_per_second)),
-            sink_rate: Figure::new(is_sink.then_some(load.out_per_second)),
+            source_rate: Figure::new((!is_sink).then_some(delivered)),
+            sink_rate: Figure::new(is_sink.then_some(delivered)),
             lag: Figure::new(load.lag.map(number)),
-            error_rate: Figure::new(error_rate),
+            error_rate: Figure::new(rates.map(|rates| rates.errors)),
             row_rate: Figure::new(load.rows_per_second),
             lag_ms: Figure::default(),
         }
@@ -147,20 +149,33 @@ fn push_bounded<T>(series: &mut VecDeque<T>, item: T) {
     series.push_back(item);
 }
 
-/// Turns the tasks' error counters into rates. It compares each task with itself, because a connector's sum would jump
+/// A task's records per second between two samples.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rates {
+    delivered: f64,
+    errors: f64,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Counters {
+    delivered: u64,
+    errors: u64,
+}
+
+/// Turns the tasks' counters into rates. It compares each task with itself, because a connector's sum would jump
 /// whenever a worker misses a round.
 #[derive(Debug, Default)]
-pub(super) struct ErrorRates {
+pub(super) struct CounterRates {
     round_began: Option<Instant>,
     /// The time that the current sample covers.
     period: Duration,
-    /// A task up to this age started after the previous round, so no sample includes its errors yet.
+    /// A task up to this age started after the previous round, so no sample includes its records yet.
     max_new_task_age: Duration,
-    previous: HashMap<(WorkerId, UnitId), u64>,
-    current: HashMap<(WorkerId, UnitId), u64>,
+    previous: HashMap<(WorkerId, UnitId), Counters>,
+    current: HashMap<(WorkerId, UnitId), Counters>,
 }
 
-impl ErrorRates {
+impl CounterRates {
     /// Begins a round whose counters were read during `measured`. The first round covers the preceding `interval`.
     pub(super) fn begin_round(&mut self, measured: Range<Instant>, interval: Duration) {
         let previous_began = self.round_began.replace(measured.start);
@@ -169,20 +184,33 @@ impl ErrorRates {
         self.previous = std::mem::take(&mut self.current);
     }
 
-    /// Returns the errors per second. Returns `None` if the previous round has no counter for a task that is not new,
-    /// because its errors may be old.
+    /// Returns `None` if the previous round has no counters for a task that is not new, because its records may be old.
     pub(super) fn observe(
         &mut self,
         task: (WorkerId, UnitId),
-        errors: u64,
+        load: &v1::TaskLoad,
         age: Option<Duration>,
-    ) -> Option<f64> {
+    ) -> Option<Rates> {
+        let now = Counters {
+            delivered: load.records_out,
+            errors: load.errors,
+        };
         let is_new = age.is_some_and(|age| age <= self.max_new_task_age);
-        let before = self.previous.get(&task).copied().or(is_new.then_some(0));
-        self.current.insert(task, errors);
+        let before = self
+            .previous
+            .get(&task)
+            .copied()
+            .or(is_new.then(Counters::default));
+        self.current.insert(task, now);
+        let before = before.filter(|_| !self.period.is_zero())?;
+
         // A counter that has dropped was reset by a restart.
-        let added = errors.checked_sub(before?).unwrap_or(errors);
-        (!self.period.is_zero()).then(|| number(added) / self.period.as_secs_f64())
+        let rate =
+            |now: u64, before| number(now.checked_sub(before).unwrap_or(now)) / self.period.as_secs_f64();
+        Some(Rates {
+            delivered: rate(now.delivered, before.delivered),
+            errors: rate(now.errors, before.errors),
+        })
     }
 }
 
@@ -242,18 +270,39 @@ mod tests {
     fn error_rates<const N: usize>(rounds: [Option<(u64, Option<u64>)>; N]) -> [Option<f64>; N] {
         let unit = UnitId::task(&ConnectorName::new("orders").unwrap(), 0);
         let interval = Duration::from_secs(10);
-        let mut rates = ErrorRates::default();
+        let mut rates = CounterRates::default();
         let mut now = Instant::now();
         rounds.map(|round| {
             now += interval;
             rates.begin_round(now..now, interval);
             let (errors, age) = round?;
-            rates.observe(
-                (WorkerId::new("w1"), unit.clone()),
+            let load = v1::TaskLoad {
                 errors,
-                age.map(Duration::from_secs),
-            )
+                ..v1::TaskLoad::default()
+            };
+            let task = (WorkerId::new("w1"), unit.clone());
+            Some(rates.observe(task, &load, age.map(Duration::from_secs))?.errors)
         })
+    }
+
+    #[test]
+    fn a_burst_between_two_samples_is_charted() {
+        let unit = UnitId::task(&ConnectorName::new("orders").unwrap(), 0);
+        let interval = Duration::from_secs(30);
+        let mut rates = CounterRates::default();
+        let mut now = Instant::now();
+
+        let charted = [1_000, 4_000, 4_000].map(|records_out| {
+            now += interval;
+            rates.begin_round(now..now, interval);
+            let load = v1::TaskLoad {
+                records_out,
+                ..v1::TaskLoad::default()
+            };
+            let observed = rates.observe((WorkerId::new("w1"), unit.clone()), &load, None);
+            Figures::from_task(false, &load, observed).source_rate.get()
+        });
+        assert_eq!(charted, [0.0, 100.0, 0.0].map(Some));
     }
 
     #[test]

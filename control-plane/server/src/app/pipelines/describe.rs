@@ -124,7 +124,7 @@ impl App {
             name: members.name.clone(),
             ordered: members.is_ordered,
             source: members.source.clone(),
-            source_url: self.visible_url(&members.source, url),
+            source_url: url_text(url),
             verdict: worst
                 .filter(|worst| *worst != "NOTICE")
                 .unwrap_or("HEALTHY")
@@ -155,7 +155,7 @@ impl App {
 
         v1::PipelineTarget {
             sink: sink.to_owned(),
-            url: self.visible_url(sink, urls::target(&link.sink.config)),
+            url: url_text(urls::target(&link.sink.config)),
             lag_ms: link.lag_ms(directory),
             is_complete: match &report {
                 Some(report) => report.is_complete(state),
@@ -174,15 +174,11 @@ impl App {
             ..v1::PipelineTarget::default()
         }
     }
+}
 
-    fn visible_url(&self, connector: &str, (scheme, place): urls::Url) -> String {
-        let place = if self.permit.may_edit(connector) {
-            place.as_str()
-        } else {
-            ""
-        };
-        format!("{scheme}://{place}")
-    }
+/// Viewers get the URL too: it has no credentials, and the errors that they may read name the same address.
+fn url_text((scheme, place): urls::Url) -> String {
+    format!("{scheme}://{place}")
 }
 
 /// Returns a table of a sink that has failed, and therefore no longer reports.

@@ -34,6 +34,7 @@ fn session(worker: &str, session: &str) -> Arc<LiveSession> {
         plugins: Vec::new(),
         ports: Vec::new(),
         group_id: String::new(),
+        member_tag: String::new(),
         protocol: towpath_types::Protocol::CURRENT,
         failed_after: None,
     };

@@ -25,7 +25,7 @@ const ALLOWED: [(&str, &str); 12] = [
          GET:C GET:C/config GET:C/status GET:C/diagnostics GET:C/events GET:C/tasks GET:C/tasks/{task}/status GET:C/topics \
          GET:C/offsets Connectors/Get Connectors/GetStatus Connectors/GetDiagnostics Connectors/ListTasks \
          Connectors/GetTopics Connectors/GetOffsets Events/List GET:C/load GET:C/warnings Connectors/GetWarnings \
-         GET:/pipelines/{name} Pipelines/Describe GET:C/readiness Verdicts/GetReadiness",
+         GET:/pipelines/{name} Pipelines/Describe GET:C/readiness Verdicts/GetReadiness GET:C/shadow Shadows/Get",
     ),
     (
         "viewer operator editor admin",
@@ -38,6 +38,8 @@ const ALLOWED: [(&str, &str); 12] = [
          Connectors/Pause Connectors/Resume Connectors/Stop Connectors/Restart Connectors/RestartTask Monitoring/ReadLogs \
          POST:C/runs Runs/Start POST:C/health/acknowledge Verdicts/Acknowledge \
          POST:C/verifications POST:C/verifications/{number}/cancel Verifications/Start Verifications/Cancel \
+         DELETE:C/shadow Shadows/Cancel \
+         POST:C/prepare \
          PUT:C/worker DELETE:C/worker PUT:C/tasks/{task}/worker DELETE:C/tasks/{task}/worker Placement/Move Placement/Unpin \
          GET:C/records GET:C/dead-letters GET:C/dead-letters/letter Records/Tap Records/ListDeadLetters Records/GetDeadLetter",
     ),
@@ -52,7 +54,7 @@ const ALLOWED: [(&str, &str); 12] = [
          GET:C/history History/List POST:C/dead-letters/replay Records/Replay POST:C/backfill Connectors/Backfill \
          POST:C/resync Copies/Resync PUT:/pipelines/{name} PATCH:/pipelines/{name} DELETE:/pipelines/{name} \
          POST:/pipelines/{name}/check POST:/pipelines/{name}/resync Pipelines/Check Pipelines/Create Pipelines/Change \
-         Pipelines/Resync Pipelines/Delete",
+         Pipelines/Resync Pipelines/Delete POST:C/shadow Shadows/Start",
     ),
     (
         "editor admin orders billing",

@@ -52,7 +52,10 @@ async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_e
         admin.get(PIPELINE).await.body["source_url"],
         "postgresql://primary:5432/"
     );
-    assert_eq!(viewer.get(PIPELINE).await.body["source_url"], "postgresql://");
+    assert_eq!(
+        viewer.get(PIPELINE).await.body["source_url"],
+        "postgresql://primary:5432/"
+    );
     assert_eq!(orders.get("/pipelines").await.body["pipelines"], json!([]));
     for method in [Method::GET, Method::PATCH, Method::DELETE] {
         assert_eq!(orders.send(method, PIPELINE, None).await.unwrap().status, 403);

@@ -2,8 +2,9 @@
 
 use towpath_connect::{ConfigMap, PluginKind};
 use towpath_kafka_api::{Client, ClientSettings};
+use towpath_types::spelling;
 
-use super::{Warning, WarningKind, WorkerContext, spelling};
+use super::{Warning, WarningKind, WorkerContext};
 use crate::validation::framework::OFFSETS_TOPIC;
 use crate::validation::sink;
 

@@ -6,9 +6,10 @@ use towpath_plugin_catalog::{
     InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS, POLL_AHEAD, debezium,
 };
 use towpath_types::previous_release::{BEHAVIOR_VERSION, LATEST_BEHAVIOR_VERSION};
+use towpath_types::spelling;
 
 use super::clients::CLIENTS;
-use super::{CONVERTERS, DELEGATE, Warning, WarningKind, spelling};
+use super::{CONVERTERS, DELEGATE, Warning, WarningKind};
 use crate::validation::framework::{self, PREDICATES, TOPIC_CREATION_PREFIX, TRANSFORMS};
 use crate::validation::towpath_keys;
 

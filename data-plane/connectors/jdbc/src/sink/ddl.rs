@@ -11,7 +11,7 @@ use super::layout::{Field, Layout};
 use super::reading::Clocks;
 use super::settings::SinkSettings;
 use super::sqlite_dates::DateClass;
-use super::{conversion, text};
+use super::{conversion, debezium, text};
 
 /// MySQL's limit on the total length of a key's columns, in characters.
 pub(crate) const MAX_KEY_CHARS: usize = 768;
@@ -29,6 +29,8 @@ pub(crate) struct Ddl<'s> {
     sqlite_dates: DateClass,
     /// Whether a column with a default also states its nullability, as in Debezium's class.
     states_nullability: bool,
+    /// Whether a new table gets the defaults and nullability that Debezium's sink would give it.
+    follows_debezium: bool,
 }
 
 impl<'s> Ddl<'s> {
@@ -37,6 +39,7 @@ impl<'s> Ddl<'s> {
             database: settings.database(),
             clocks: &settings.clocks,
             states_nullability: settings.is_debezium(),
+            follows_debezium: settings.is_debezium() && !settings.events.keeps_source_types,
             sqlite_dates: DateClass::from_properties(&settings.connection.properties),
         }
     }
@@ -53,7 +56,12 @@ impl<'s> Ddl<'s> {
     ) -> Result<String, DbError> {
         let mut parts = Vec::new();
         for (index, field) in layout.fields.iter().enumerate() {
-            parts.push(self.column(field, layout.is_key(index).then_some(layout.keys.len()))?);
+            let keys = layout.is_key(index).then_some(layout.keys.len());
+            parts.push(if self.follows_debezium {
+                self.column(&debezium::types::for_new_table(field, self.database), keys)?
+            } else {
+                self.column(field, keys)?
+            });
         }
 
         if !layout.keys.is_empty() {
@@ -118,7 +126,10 @@ impl<'s> Ddl<'s> {
             (None, None) => self.sql_type(&field.name, &field.field_type.kind, keys)?,
         };
         let name = self.database.quoted(&field.name);
-        let default = field.default.as_ref().filter(|_| keys.is_none());
+        let default = field
+            .default
+            .as_ref()
+            .filter(|_| keys.is_none() || self.follows_debezium);
         let default = default.and_then(|value| self.default(field, value));
         let is_nullable = field.is_optional || field.has_unknown_default;
         let nullability = if is_nullable && keys.is_none() {
@@ -163,11 +174,16 @@ impl<'s> Ddl<'s> {
 
         let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
         let is_postgres = self.database == Database::Postgres;
+        let is_short_text = declared.is_some_and(|declared| {
+            ["char(", "varchar(", "enum(", "set("]
+                .iter()
+                .any(|name| declared.starts_with(name))
+        });
 
         Some(match &cell {
             Cell::Null => return None,
             Cell::Bytes(bytes) => match self.database {
-                Database::Postgres => format!("decode('{}', 'hex')", hex::encode(bytes)),
+                Database::Postgres => format!(r"E'\\x{}'", hex::encode(bytes)),
                 Database::MySql => format!("(x'{}')", hex::encode(bytes)),
                 Database::Sqlite => format!("x'{}'", hex::encode(bytes)),
             },
@@ -188,7 +204,9 @@ impl<'s> Ddl<'s> {
                     hex::encode(text.as_bytes())
                 )
             }
-            Cell::Text(text) if self.database == Database::MySql => format!("({})", quoted(text)),
+            Cell::Text(text) if self.database == Database::MySql && !is_short_text => {
+                format!("({})", quoted(text))
+            }
             Cell::Text(text) => quoted(text),
             Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) if self.database == Database::Sqlite => {
                 self.sqlite_dates.literal(&cell)?

@@ -4,7 +4,7 @@
 pub(crate) mod columns;
 pub(crate) mod search_path;
 pub(crate) mod skipped_deletes;
-mod types;
+pub(crate) mod types;
 
 use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, NullDefaults, ParsedConfig, Result, quoted};
 use towpath_connector_kit::change_events::{self, Operation};

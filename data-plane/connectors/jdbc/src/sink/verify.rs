@@ -81,6 +81,11 @@ impl<S: TargetSession> TargetReader for Reader<S> {
         table.map(|table| table.omitted.clone()).unwrap_or_default()
     }
 
+    fn definition(&self, target: &str) -> Vec<(String, String)> {
+        let table = self.tables.get(target);
+        table.map(ComparedTable::definition).unwrap_or_default()
+    }
+
     fn rounded_columns(&self, target: &str) -> Vec<(String, String)> {
         let is_accepted = self.settings.events.rounding == super::rounding::Rounding::Allow;
         let names = self

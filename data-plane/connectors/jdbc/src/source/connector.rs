@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use towpath_connect::config_def::KeyResult;
-use towpath_connect::source::{SourceConnector, SourceTask};
+use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::source::{Shadowing, SourceConnector, SourceTask};
 use towpath_connect::{
     ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, Finding, FindingKind, OffsetMap, Result,
     Severity,
@@ -62,14 +62,7 @@ impl SourceConnector for JdbcSourceConnector {
         warn_of_inner_limit(&settings, &context);
         let session = reader::connect_at_start(&settings.connection).await?;
 
-        let has_whitelist = config
-            .get(keys::WHITELIST)
-            .is_some_and(|list| !list.trim().is_empty());
-        let include_key = if has_whitelist {
-            keys::WHITELIST
-        } else {
-            keys::INCLUDE
-        };
+        let include_key = keys::include_key(config);
         let mut running = Running {
             include_key,
             task_config: keys::task_config(self.flavour, config),
@@ -138,7 +131,15 @@ impl SourceConnector for JdbcSourceConnector {
     }
 
     async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
-        validation::validate(self.flavour, config, results).await;
+        self.validate_with_warnings(config, results).await;
+    }
+
+    async fn validate_with_warnings(
+        &self,
+        config: &ConfigMap,
+        results: &mut Vec<KeyResult>,
+    ) -> Vec<ConfigWarning> {
+        validation::validate(self.flavour, config, results).await
     }
 
     /// Supported only in [`EXACT_MODES`]. In `timestamp` mode, rows that share a timestamp would be duplicated after a
@@ -165,6 +166,18 @@ impl SourceConnector for JdbcSourceConnector {
             }
         }
         Ok(true)
+    }
+
+    fn shadowing(&self, config: &ConfigMap) -> Result<Option<Shadowing>> {
+        if Settings::parse(self.flavour, config)?.progress.mode == Mode::Bulk {
+            return Err(ConnectorError::config(
+                "with `mode=bulk`, two instances copy the tables at different times, so their records cannot be matched",
+            ));
+        }
+        Ok(Some(Shadowing {
+            config: config.clone(),
+            resumes: true,
+        }))
     }
 
     async fn stop(&mut self) {

@@ -73,6 +73,12 @@ const DISCOVERY_KEYS: [&str; 9] = [
     STARTUP_LIMIT,
 ];
 
+/// Returns the name under which the include list is configured.
+pub(crate) fn include_key(config: &ConfigMap) -> &'static str {
+    let has_whitelist = config.get(WHITELIST).is_some_and(|list| !list.trim().is_empty());
+    if has_whitelist { WHITELIST } else { INCLUDE }
+}
+
 /// Returns only the settings that tasks use. Each of possibly thousands of tasks gets a copy, so it is kept small.
 pub(crate) fn task_config(flavour: Flavour, config: &ConfigMap) -> ConfigMap {
     let definition = definition(flavour);

@@ -263,6 +263,51 @@ async fn debezium_class_keeps_nulls_and_unchanged_values_and_never_rounds_flatte
     }
 }
 
+#[tokio::test]
+async fn debezium_class_gives_a_misstated_default_to_a_new_table_but_not_to_existing_rows() {
+    for db in servers().await {
+        let now = || {
+            let schema = semantic(Type::Int64, "time.MicroTimestamp").default_value(Value::Int64(0));
+            schema.build().unwrap()
+        };
+        let time = Value::Int64(1_709_200_800_000_000);
+        let first = SourceTable::new([("created", now())]).event("c", 1, std::slice::from_ref(&time));
+        let second =
+            SourceTable::new([("created", now()), ("changed", now())]).event("c", 2, &[time.clone(), time]);
+
+        let mut sink = start(&db, &[("change.events.evolve", "true")]).await;
+        sink.put(&[first]).await;
+        sink.put(&[second]).await;
+
+        assert!(db.try_run("UPDATE t SET created = NULL").await.is_err());
+        assert_eq!(
+            db.texts("SELECT concat(id, '') FROM t WHERE changed IS NULL")
+                .await,
+            ["1"]
+        );
+    }
+}
+
+#[tokio::test]
+async fn debezium_class_unescapes_the_default_of_a_mysql_source() {
+    for db in servers().await {
+        let label = SchemaBuilder::new(Type::String)
+            .parameter("__debezium.source.column.type", "VARCHAR")
+            .parameter("__debezium.source.column.length", "9")
+            .default_value("it''s".into());
+        let mut table = SourceTable::new([("label", label.build().unwrap())]);
+        table.connector = "mysql";
+
+        start(&db, &[])
+            .await
+            .put(&[table.event("c", 1, &["a".into()])])
+            .await;
+        db.run("INSERT INTO t (id) VALUES (2)").await;
+
+        assert_eq!(rows(&db, "id, label").await, ["1 a", "2 it's"]);
+    }
+}
+
 fn bits(length: &str) -> SchemaRef {
     let bits = semantic(Type::Bytes, "data.Bits").parameter("length", length);
     bits.build().unwrap()

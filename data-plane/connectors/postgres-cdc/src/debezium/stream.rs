@@ -51,7 +51,7 @@ impl Stream {
         let wal_end = database.value(&format!("SELECT {WAL_END}")).await?;
         let backlog_end = database.value(&format!("SELECT {FLUSHED_WAL_END}")).await?;
         database.catalog.preload_types(&mut database.connection).await?;
-        let connection = Connection::open_replication(&monitor.settings.connection).await?;
+        let connection = database.take_replication().await?;
         let feed = Feed::start(monitor, connection, records.position.resume).await?;
         Ok(Self {
             decoder: Decoder::new(&settings, records, wal_end.unwrap_or_default())?,

@@ -39,7 +39,9 @@ impl Running for PostgresTask {
         context: &SourceTaskContext,
         config: &ConfigMap,
     ) -> Result<(Self, Polls)> {
-        let settings = Arc::new(Settings::parse(config)?);
+        let mut settings = Settings::parse(config)?;
+        settings.slot.is_temporary = context.is_shadow();
+        let settings = Arc::new(settings);
         let server = checks.log_findings(&settings, config).await;
         let (polls, mut stored) = Polls::start(&settings.common, context).await?;
 

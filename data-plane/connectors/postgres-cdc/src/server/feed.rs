@@ -101,7 +101,9 @@ impl Feed {
 
     fn advance_if_due(&mut self) {
         let streamed = self.last_read - *self.streaming_since.get_or_insert(self.last_read);
+        // A temporary slot would end with the connection.
         if self.durable > self.advanced
+            && !self.monitor.settings.slot.is_temporary
             && streamed >= self.monitor.settings.status_interval * ADVANCE_INTERVALS
         {
             self.reconnect();
@@ -214,7 +216,8 @@ impl Feed {
             Ok::<(), ConnectorError>(())
         });
         let limit = LAST_ADVANCE_TIMEOUT.max(settings.replication_timeout / 20);
-        if reported < self.durable && !matches!(timeout(limit, advance).await, Ok(Ok(()))) {
+        let is_behind = reported < self.durable && !settings.slot.is_temporary;
+        if is_behind && !matches!(timeout(limit, advance).await, Ok(Ok(()))) {
             tracing::debug!("the slot was not advanced to the last offset");
         }
     }

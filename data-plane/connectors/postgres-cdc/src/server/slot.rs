@@ -111,6 +111,7 @@ impl PendingSlot {
         let mut connection = database.take_replication().await?;
         let settings = &database.settings;
         let options = match (settings.slot.is_failover, connection.server_version() >= 170_000) {
+            _ if settings.slot.is_temporary => "EXPORT_SNAPSHOT",
             (true, true) => "(SNAPSHOT 'export', FAILOVER)",
             (true, false) => {
                 warn!("`slot.failover` has no effect, because it needs PostgreSQL 17 or later");
@@ -124,8 +125,13 @@ impl PendingSlot {
             slot = name,
             "creating the replication slot; this waits for open transactions to end"
         );
+        let temporary = if settings.slot.is_temporary {
+            " TEMPORARY"
+        } else {
+            ""
+        };
         let sql = format!(
-            "CREATE_REPLICATION_SLOT {} LOGICAL pgoutput {options}",
+            "CREATE_REPLICATION_SLOT {}{temporary} LOGICAL pgoutput {options}",
             quote_identifier(name)
         );
         connection.start_query(&sql).await?;

@@ -1,5 +1,6 @@
 //! Checks the server's version and settings, the right to replicate, and the replication slot.
 
+use towpath_cdc::validation::causes;
 use towpath_connect::sql::postgres::quote_identifier;
 use towpath_postgres_wire::{Connection, Error, Tuple, quote_literal};
 
@@ -349,6 +350,7 @@ impl Server {
                     "the slot `{name}` is in use by PID {pid}; unless that is this connector, set another `slot.name`, \
                      because connectors that share a slot lose changes"
                 );
+                findings.classify(causes::SLOT_IN_USE, KEY, &message);
                 findings.warning(KEY, message);
             }
             _ => {}

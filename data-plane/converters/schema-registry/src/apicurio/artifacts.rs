@@ -88,6 +88,17 @@ impl Artifacts<'_> {
         })
     }
 
+    /// Finds `own` among the versions of the topic's artifact.
+    pub(crate) async fn find_registered(
+        &self,
+        apicurio: ApicurioFormat,
+        topic: &str,
+        own: &Arc<SchemaText>,
+    ) -> Result<KnownSchema, RegistryError> {
+        self.registered(apicurio.id_kind, &self.artifact(topic), own)
+            .await
+    }
+
     /// Finds the schema that a message was written with.
     pub(crate) async fn for_reading(&self, topic: &str, id: ApicurioId) -> Result<LookupResult, LookupError> {
         let schema = self.of_message(topic, id).await.map_err(|error| LookupError {

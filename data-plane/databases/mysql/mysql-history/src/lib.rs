@@ -21,4 +21,4 @@ pub use order::GTID_SETBACKS;
 pub use renames::Renames;
 pub use schemas::{Applied, Definitions, Schemas, Scope, Writers};
 pub use server::read_tables;
-pub use settings::{BROKERS, HistorySettings, claims, define_keys};
+pub use settings::{BROKERS, HistorySettings, claims, define_keys, keep_in_memory};

@@ -43,6 +43,11 @@ pub fn define_keys(definition: ConfigDef) -> ConfigDef {
         .fold(definition, ConfigDef::unsupported)
 }
 
+/// Changes a configuration so that its task neither reads nor writes the stored history.
+pub fn keep_in_memory(config: &mut ConfigMap) {
+    config.insert(CLASS, MEMORY_CLASS);
+}
+
 /// Claims the history topic once for each broker, so that overlapping broker lists conflict. The claim includes
 /// `topic.prefix`, because a recovery skips the records of other prefixes.
 pub fn claims(config: &ConfigMap) -> Vec<Claim> {

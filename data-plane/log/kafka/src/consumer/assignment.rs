@@ -9,6 +9,7 @@ use towpath_librdkafka::{BatchConsumer, GroupError, TopicPartition};
 
 use super::batch_size::BatchSize;
 use super::convert;
+use super::lag::SharedAssignment;
 use super::paused::Paused;
 use super::peeked::Peeked;
 use crate::statistics::ClientStats;
@@ -23,6 +24,7 @@ pub(super) struct Assignment {
     partitions: Arc<[TopicPartition]>,
     paused: Paused,
     peeked: Peeked,
+    shared: Arc<SharedAssignment>,
     pub(super) batch_size: BatchSize,
 }
 
@@ -32,12 +34,17 @@ impl Assignment {
             partitions: Arc::from([]),
             paused: Paused::new(stats),
             peeked: Peeked::default(),
+            shared: Arc::default(),
             batch_size,
         }
     }
 
     pub(super) fn partitions(&self) -> &Arc<[TopicPartition]> {
         &self.partitions
+    }
+
+    pub(super) fn shared(&self) -> Arc<SharedAssignment> {
+        Arc::clone(&self.shared)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -48,6 +55,11 @@ impl Assignment {
         self.partitions = self.partitions.iter().chain(partitions).cloned().collect();
     }
 
+    /// Notes the offsets at which the added partitions start.
+    pub(super) fn note_start(&self, offsets: &[(TopicPartition, i64)]) {
+        self.shared.assign(&self.partitions, offsets);
+    }
+
     pub(super) fn revoke(&mut self, partitions: &[TopicPartition]) {
         let revoked: BTreeSet<_> = partitions.iter().collect();
         let kept = self.partitions.iter().filter(|own| !revoked.contains(own));
@@ -55,6 +67,8 @@ impl Assignment {
 
         self.paused.remove(partitions);
         self.peeked.discard(|partition| revoked.contains(partition));
+        self.shared.assign(&self.partitions, &[]);
+        self.shared.set_peeked(self.peeked_count());
     }
 
     /// Revokes all partitions and returns them.
@@ -64,6 +78,8 @@ impl Assignment {
 
         self.paused.remove(&revoked);
         self.peeked.discard(|_| true);
+        self.shared.assign(&[], &[]);
+        self.shared.set_peeked(0);
         revoked
     }
 
@@ -108,6 +124,7 @@ impl Assignment {
             }
             None => consumer.keep_alive(),
         }
+        self.shared.set_peeked(self.peeked_count());
     }
 
     /// Returns the peeked errors after a read that found no record. As in librdkafka, an error is due once the
@@ -124,6 +141,7 @@ impl Assignment {
         let limits = self.batch_size.read_limits();
         if let Some(consumer) = consumer.filter(|_| limits.records > 0) {
             self.peeked.fill(consumer, limits);
+            self.shared.set_peeked(self.peeked_count());
         }
 
         // Return nothing if a peeked record belongs to a paused partition, because the task would convert that record
@@ -140,6 +158,8 @@ impl Assignment {
     pub(super) fn note_seek(&mut self, offsets: &[(TopicPartition, i64)]) {
         self.peeked
             .discard(|partition| offsets.iter().any(|(sought, _)| sought == partition));
+        self.shared.seek(offsets);
+        self.shared.set_peeked(self.peeked_count());
     }
 
     pub(super) fn peeked_count(&self) -> usize {

@@ -55,6 +55,7 @@ impl TaskConsumer {
         }
 
         self.ledger.start_at(&mut start);
+        self.assignment.note_start(&start);
         let taken = self.client.get()?.take_over(&start);
         taken.map_err(|error| self.cause_of(error))
     }

@@ -5,7 +5,7 @@ use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
 use towpath_connect::{ConfigMap, Topic};
 use towpath_kafka::{MockBroker, RdKafkaClients};
-use towpath_kafka_api::{ClientError, KafkaClients, NewTopic, RecordProducer};
+use towpath_kafka_api::{ClientError, KafkaClients, KafkaConnectState, NewTopic, RecordProducer};
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::support::{
@@ -68,6 +68,35 @@ async fn minimal_kafka_connect_acls_are_sufficient() {
     assert!(matches!(read, Err(ClientError::Fatal(_))), "{read:?}");
 
     a_rejected_batch_is_replayed_without_the_right_to_describe_configs(&clients, &data).await;
+    ownership_checks_report_a_missing_acl_as_permanent(kafka, &offsets, &hidden).await;
+}
+
+/// A transient error would be retried forever, and would delay every start.
+async fn ownership_checks_report_a_missing_acl_as_permanent(kafka: &str, readable: &Topic, hidden: &Topic) {
+    let mut connector = keyed(readable, 0..1);
+    connector[0].key = Some("connector-c".into());
+    write(kafka, &connector).await;
+    let state = async |topic: &str, connector: &str| {
+        let clients = clients(kafka, &[("group.id", "g"), ("config.storage.topic", topic)]);
+        clients
+            .kafka_connect_state(connector, std::time::Instant::now())
+            .await
+    };
+
+    assert_eq!(state("missing", "c").await.unwrap(), KafkaConnectState::Inactive);
+    assert_eq!(
+        state(readable, "other").await.unwrap(),
+        KafkaConnectState::Inactive
+    );
+    for topic in [readable, hidden] {
+        let denied = state(topic, "c").await;
+        assert!(
+            matches!(denied, Err(ClientError::Fatal(_))),
+            "{topic}: {denied:?}"
+        );
+    }
+    let member = clients(kafka, &[]).foreign_member(&owner("c", &[])).await;
+    assert_eq!(member.unwrap(), None);
 }
 
 async fn a_rejected_batch_is_replayed_without_the_right_to_describe_configs(

@@ -252,6 +252,28 @@ async fn peeked_records_are_returned_before_an_error_that_follows_them() {
 }
 
 #[tokio::test]
+async fn lag_probe_measures_a_consumer_that_is_not_polled() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "probed-lag", 1).await;
+    let mut reader = consumer(&kafka, &unique("probed-lag"), &topics(&[&topic])).await;
+    let probe = reader.lag_probe().unwrap();
+    assigned(reader.as_mut(), &[&topic]).await;
+
+    write(&kafka, &numbered(&topic, 0..10)).await;
+    assert_eq!(probe.measure().await, Some(10), "before the first record");
+    read(reader.as_mut(), 10).await;
+    assert_eq!(probe.measure().await, Some(0));
+
+    write(&kafka, &numbered(&topic, 10..110)).await;
+    reader.peek();
+    assert_eq!(probe.measure().await, Some(100), "peeked records are unread");
+
+    reader.seek(&[(zero(&topic), 4)].into()).await.unwrap();
+    assert_eq!(probe.measure().await, Some(106), "after a seek");
+    reader.close().await;
+}
+
+#[tokio::test]
 async fn lag_of_a_paused_partition_grows_as_records_are_produced() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "paused-lag", 1).await;

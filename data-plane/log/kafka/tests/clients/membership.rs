@@ -108,6 +108,30 @@ async fn member_of(kafka: &str, cluster: &str, connector: &Topic, topic: &Topic)
 }
 
 #[tokio::test]
+async fn member_is_foreign_to_other_clusters_also_when_many_tasks_ask_together() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "foreign", 1).await;
+    let connector = unique("foreign");
+    let mut consumer = member_of(&kafka, "a", &connector, &topic).await;
+    assigned(consumer.as_mut(), &[&topic]).await;
+
+    let own = clients(&kafka, &[("group.id", "a")]);
+    let task = owner(&connector, &[]);
+    assert_eq!(own.foreign_member(&task).await.unwrap(), None);
+
+    let other = clients(&kafka, &[("group.id", "b")]);
+    let mut tasks = Vec::from_iter((0..500).map(|_| owner(&unique("unused"), &[])));
+    tasks.push(task.clone());
+    let found = futures::future::try_join_all(tasks.iter().map(|task| other.foreign_member(task))).await;
+    let groups = found.unwrap().into_iter().flatten().map(|found| found.group);
+    assert_eq!(Vec::from_iter(groups), [format!("connect-{connector}")]);
+
+    other.add_member_tags(vec![own.member_tag()]);
+    assert_eq!(other.foreign_member(&task).await.unwrap(), None);
+    consumer.close().await;
+}
+
+#[tokio::test]
 async fn same_named_connectors_in_two_clusters_share_the_topic_partitions() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "two-clusters", 2).await;

@@ -1,6 +1,6 @@
 //! Read-only queries about a consumer's group, which do not borrow the consumer.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka_sys as sys;
 
 use super::commit::{CommittedOffset, committed_in};
-use super::partitions::{list_of, look_up};
+use super::partitions::{list_of, look_up, native_positions};
 use super::{TopicPartition, blocking};
 use crate::error::ConsumerError;
 use crate::native::{self, TopicConfig, TopicDescriptions};
@@ -98,6 +98,37 @@ impl GroupView {
 
             ends.retain(|end| !starts.contains(end));
             is_complete.then_some(ends)
+        };
+        blocking(request).await.ok()?
+    }
+
+    /// Returns the number of offsets between the consumer's positions and the current ends of these partitions, or `None`
+    /// if a leader does not respond. Each partition comes with the offset of its assignment or last seek, if it has one.
+    pub async fn lag(
+        &self,
+        assigned: BTreeMap<TopicPartition, Option<i64>>,
+        timeout: Duration,
+    ) -> Option<u64> {
+        let inner = self.0.upgrade()?;
+        let request = move || {
+            let partitions: Vec<_> = assigned.keys().cloned().collect();
+            let offsets = |mark| {
+                Some(BTreeMap::from_iter(
+                    look_up(&inner, &partitions, mark, timeout).ok()?,
+                ))
+            };
+            let starts = offsets(Offset::Beginning)?;
+            let ends = offsets(Offset::End)?;
+            let positions = native_positions(&inner, &partitions);
+
+            let lag = |(partition, sought): (&TopicPartition, &Option<i64>)| {
+                let start = *starts.get(partition)?;
+                let position = positions.get(partition).copied().or(*sought);
+                // Records that retention has deleted are not lag.
+                let next = position.map_or(start, |position| position.max(start));
+                Some(u64::try_from(ends.get(partition)? - next).unwrap_or(0))
+            };
+            assigned.iter().map(lag).sum()
         };
         blocking(request).await.ok()?
     }

@@ -1,6 +1,8 @@
 //! Chooses each record's partition, as Java's producer does: by the hash of its key, or else the same partition for a
 //! run of records (sticky partitioning).
 
+use std::num::NonZeroU32;
+
 use rand::seq::IndexedRandom;
 use rdkafka_sys as sys;
 
@@ -74,11 +76,18 @@ impl Partitioner {
     }
 }
 
+/// Returns the function that gives the partition of a key, unless this value of `partitioner` ignores keys.
+pub fn key_partitioner(partitioner: Option<&str>) -> Option<fn(&[u8], NonZeroU32) -> i32> {
+    let by_key: fn(&[u8], NonZeroU32) -> i32 =
+        |key, partitions| hash(key, partitions.get().try_into().unwrap_or(i32::MAX));
+    (Partitioning::from_setting(partitioner) == Partitioning::ByKey).then_some(by_key)
+}
+
 fn hash(key: &[u8], partitions: i32) -> i32 {
     let no_topic = std::ptr::null();
     let no_opaque = std::ptr::null_mut();
-    // SAFETY: the key is borrowed for the call and a layout has at least one partition. This partitioner reads neither
-    // the topic nor the opaques.
+    // SAFETY: the key is borrowed for the call and both callers pass at least one partition. This partitioner reads
+    // neither the topic nor the opaques.
     unsafe {
         sys::rd_kafka_msg_partitioner_murmur2(
             no_topic,

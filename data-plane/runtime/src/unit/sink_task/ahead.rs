@@ -9,6 +9,7 @@ use towpath_connect::record::SinkPlace;
 use towpath_kafka_api::ConsumedRecord;
 
 use super::consumer::Consumer;
+use crate::meter::{Step, StepClock};
 use crate::pipeline::{SinkPipeline, place_of};
 
 /// Converting ahead gains nothing if `put` returns sooner than this.
@@ -24,12 +25,18 @@ pub(super) struct ConvertedAhead {
 
 impl ConvertedAhead {
     /// Converts the records that the consumer already has. `pipeline` must be stateless. Cancel-safe.
-    pub(super) async fn fill(&mut self, pipeline: &mut SinkPipeline, consumer: &mut Consumer) {
+    pub(super) async fn fill(
+        &mut self,
+        pipeline: &mut SinkPipeline,
+        consumer: &mut Consumer,
+        clock: &StepClock,
+    ) {
         self.results.clear();
         tokio::time::sleep(DELAY).await;
         let mut converted = Vec::new();
         for step in consumer.peek().chunks(STEP_RECORDS) {
             tokio::task::yield_now().await;
+            let _timer = clock.time(Step::Process);
             for record in step {
                 if pipeline.process(record, &mut converted).is_err() {
                     return;

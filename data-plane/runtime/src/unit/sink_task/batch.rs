@@ -81,10 +81,9 @@ impl Batch {
         self.put_backoff.attempts() > 0
     }
 
-    /// Returns the number of records that wait for a retry.
-    pub(super) fn waiting_records(&self) -> u64 {
-        let held = self.records.len() + usize::from(self.failed.is_some()) + self.unconverted.len();
-        if self.is_waiting() { held as u64 } else { 0 }
+    /// Returns the number of records that `put` has not accepted yet.
+    pub(super) fn held_records(&self) -> u64 {
+        (self.records.len() + usize::from(self.failed.is_some()) + self.unconverted.len()) as u64
     }
 
     /// Returns the records that have been consumed but not yet converted.
@@ -197,6 +196,7 @@ impl Batch {
         processing: &mut Processing,
         mut traces: Option<&mut SinkTraces>,
     ) -> Option<(FailedRecord, Failure)> {
+        let _timer = processing.time();
         self.records.reserve(self.consumed.len());
         processing.pipeline.begin_batch(&self.consumed);
         let mut consumed = self.consumed.drain(..);
@@ -212,6 +212,7 @@ impl Batch {
         processing: &mut Processing,
         traces: Option<&mut SinkTraces>,
     ) -> Option<(FailedRecord, Failure)> {
+        let _timer = processing.time();
         let mut failed = self.failed.take()?;
         let failure = processing
             .convert_again(&mut failed, &mut self.records, traces)
@@ -225,6 +226,7 @@ impl Batch {
         processing: &mut Processing,
         mut traces: Option<&mut SinkTraces>,
     ) -> Option<(FailedRecord, Failure)> {
+        let _timer = processing.time();
         while let Some(record) = self.unconverted.pop_front() {
             if let Some((record, failure)) =
                 processing.convert(record, &mut self.records, traces.as_deref_mut())

@@ -10,6 +10,7 @@ use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffs
 use tracing::{debug, warn};
 
 use super::SinkLoop;
+use crate::meter::Step;
 
 /// The outcomes of [`SinkLoop::commit_and_close`]. The task has been asked to close the partitions in any case.
 pub(super) struct Closed {
@@ -20,6 +21,7 @@ pub(super) struct Closed {
 impl SinkLoop {
     /// The periodic commit.
     pub(super) async fn commit(&mut self) -> Result<()> {
+        let _timer = self.context.monitor.meter.steps.time(Step::Write);
         self.commit_due_at = Instant::now() + self.context.environment.settings.offset_flush_interval;
         if let Some(written) = self.flush().await? {
             self.consumer.follow_sink_commits(&written).await;

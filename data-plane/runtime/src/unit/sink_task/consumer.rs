@@ -13,8 +13,10 @@ use tracing::debug;
 
 use super::assignment::Assignment;
 use super::batch::partition_of;
+use super::lag::LagGauge;
 use crate::diagnostics::UnitMonitor;
 use crate::limits::TaskMemory;
+use crate::meter::TaskMeter;
 use crate::unit::connection::Connection;
 use crate::unit::{Hold, client_error};
 
@@ -24,6 +26,7 @@ const SINK_COMMITS_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Consumer {
     client: Box<dyn GroupConsumer>,
     pub(super) assignment: Assignment,
+    pub(super) lag_gauge: LagGauge,
     /// Whether the target state was PAUSED or STOPPED when the loop last checked.
     pub(super) is_paused_by_user: bool,
     /// The topics that the control plane holds, when the loop last checked.
@@ -37,8 +40,13 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    pub(super) fn new(client: Box<dyn GroupConsumer>, memory: Option<Arc<TaskMemory>>) -> Self {
+    pub(super) fn new(
+        client: Box<dyn GroupConsumer>,
+        memory: Option<Arc<TaskMemory>>,
+        meter: Arc<TaskMeter>,
+    ) -> Self {
         Self {
+            lag_gauge: LagGauge::start(meter, client.lag_probe()),
             client,
             assignment: Assignment::default(),
             is_paused_by_user: true,
@@ -92,6 +100,7 @@ impl Consumer {
 
     pub(super) fn keep_alive(&mut self) {
         self.client.keep_alive();
+        self.lag_gauge.refresh(self.client.lag());
     }
 
     pub(super) fn lag(&self) -> Option<u64> {
@@ -147,16 +156,15 @@ impl Consumer {
         &mut self,
         monitor: &UnitMonitor,
         write_stall: Option<String>,
-        waiting_records: u64,
+        held_records: u64,
     ) -> Result<()> {
         let meter = &monitor.meter;
         meter.set_partitions(self.assignment.count());
         meter.set_active(self.assignment.uncommitted());
-        meter.settle(waiting_records);
+        meter.settle(held_records);
         let failure = self.client.connection_failure();
-        let lag = self.client.lag().map(|lag| lag + waiting_records);
-        // Do not report a lag of zero while Kafka is unreachable, because the end offsets are stale.
-        meter.set_lag(lag.filter(|lag| *lag > 0 || failure.is_none()));
+        self.lag_gauge
+            .report(self.client.lag(), held_records, failure.is_none());
         let stall = write_stall.or_else(|| self.client.stall());
         self.connection.check(failure, stall, monitor)
     }

@@ -22,6 +22,7 @@ use crate::pipeline::Failure;
 impl SinkLoop {
     /// Converts the consumed records and puts them.
     pub(super) async fn begin_batch(&mut self, processing: &mut Processing) -> Result<()> {
+        self.consumer.lag_gauge.begin_batch(self.batch.consumed().len());
         if self.notes.collect_losses(&mut self.consumer) {
             // Wait, with a timeout, until the loss is stored. A task that stores its own offsets would otherwise move
             // past the loss, and the next task could not detect it.

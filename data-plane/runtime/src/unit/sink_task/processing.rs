@@ -9,7 +9,7 @@ use super::ahead::ConvertedAhead;
 use super::consumer::Consumer;
 use super::side_output::original_of;
 use super::traced::SinkTraces;
-use crate::meter::TaskMeter;
+use crate::meter::{Step, StepTimer, TaskMeter};
 use crate::pipeline::{Failure, Reached, SinkPipeline};
 use crate::unit::supervise::UnitContext;
 use crate::unit::tries::Tries;
@@ -42,7 +42,8 @@ impl FailedRecord {
 }
 
 impl Processing {
-    pub(super) fn new(pipeline: SinkPipeline, context: &UnitContext, keeps_originals: bool) -> Self {
+    pub(super) fn new(mut pipeline: SinkPipeline, context: &UnitContext, keeps_originals: bool) -> Self {
+        pipeline.time_transforms(&context.monitor.meter.steps);
         // Do not convert encoded batches ahead. They need no conversion, so holding a second poll would only use
         // memory.
         let works_ahead = pipeline.is_stateless() && !context.handling.has_encoded_batches;
@@ -54,10 +55,14 @@ impl Processing {
         }
     }
 
+    pub(super) fn time(&self) -> StepTimer {
+        self.meter.steps.time(Step::Process)
+    }
+
     /// See [`ConvertedAhead::fill`].
     pub(super) async fn convert_ahead(&mut self, consumer: &mut Consumer) {
         if let Some(ahead) = &mut self.ahead {
-            ahead.fill(&mut self.pipeline, consumer).await;
+            ahead.fill(&mut self.pipeline, consumer, &self.meter.steps).await;
         }
     }
 

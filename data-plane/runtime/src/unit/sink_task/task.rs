@@ -19,6 +19,7 @@ use super::beside::{Beside, FlushRequest, flush_requests};
 use super::ordered_copy;
 use super::processing::Processing;
 use crate::diagnostics::{NO_PROGRESS_AFTER, NoProgress};
+use crate::meter::Step;
 use crate::offsets::topics::retry_backoff;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::Activity;
@@ -118,6 +119,7 @@ impl Task {
         beside: Beside<'_>,
         ahead: Option<&mut Processing>,
     ) -> Result<()> {
+        let _timer = self.context.monitor.meter.steps.time(Step::Write);
         let (plugin, mut attendant) = self.split(beside);
         let mut call = plugin.put(records);
 
@@ -160,6 +162,7 @@ impl Task {
 
 impl Attendant<'_> {
     async fn attend<T>(&mut self, call: impl Future<Output = T>, doing: &'static str) -> T {
+        let _timer = self.context.monitor.meter.steps.time(Step::Write);
         let mut call = pin!(call);
         let began = Instant::now();
         let mut keepalive_at = began + KEEPALIVE_INTERVAL;

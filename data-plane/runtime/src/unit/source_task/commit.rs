@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::super::supervise::UnitContext;
 use super::offsets::SourceOffsets;
-use crate::meter::TaskMeter;
+use crate::meter::{Step, TaskMeter};
 use crate::offsets::RetainedOffsets;
 use crate::tracker::{Committable, Tracker};
 
@@ -88,6 +88,7 @@ impl Committer {
         let committed = if self.in_flight.is_empty() {
             true
         } else {
+            let _timer = self.meter.steps.time(Step::Write);
             let began = Instant::now();
             let is_done = self.store(&self.in_flight).await;
             self.meter.committed(began.elapsed(), is_done);

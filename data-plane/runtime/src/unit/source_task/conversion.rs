@@ -9,6 +9,7 @@ use super::following::Following;
 use super::processing::{Attempt, Processed, Processing, Recovered, Unprocessed};
 use super::topics::TaskTopics;
 use super::traced::TraceHooks;
+use crate::meter::Step;
 use crate::unit::supervise::UnitContext;
 
 const HAS_NEXT: &str = "the loop checks that a record is left";
@@ -68,6 +69,7 @@ pub(super) async fn convert<I: Input, O: Output>(
     hooks: &mut impl TraceHooks,
 ) -> Result<bool, O::Error> {
     let task = output.parts();
+    let _timer = task.context.monitor.meter.steps.time(Step::Process);
     task.topics.follow_resets(task.context);
     I::begin_batch(&mut inputs, task.processing);
 

@@ -91,7 +91,7 @@ pub(in crate::unit) async fn run(context: UnitContext, version: &'static str, ne
 }
 
 async fn run_once(context: &UnitContext, version: &'static str, new: &NewSource) -> Result<(), Ended> {
-    let Some(prepared) = Prepared::new(context).await? else {
+    let Some(prepared) = Prepared::new(context, version).await? else {
         return Ok(());
     };
 

@@ -12,7 +12,7 @@ use towpath_connect::{ConnectorError, Result, SourceRecord, SourceTask};
 use super::cores::Core;
 use super::demand::Demand;
 use super::processing::{Attempt, Processing, new_pipeline};
-use crate::meter::TaskMeter;
+use crate::meter::{Step, TaskMeter};
 use crate::pipeline::{SourcePipeline, Spent};
 use crate::tracker::Committable;
 use crate::unit::supervise::UnitContext;
@@ -88,6 +88,9 @@ impl Work {
 
     /// Converts batches until none is waiting.
     fn help(&self, mut pipeline: SourcePipeline) {
+        pipeline.time_transforms(&self.meter.steps);
+        let _timer = self.meter.steps.time(Step::Process);
+
         loop {
             let mut queue = self.queue();
             let Some(job) = queue.jobs.pop_front() else {

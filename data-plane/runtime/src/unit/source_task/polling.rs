@@ -13,7 +13,7 @@ use tracing::warn;
 use super::stopping::Stopping;
 use crate::diagnostics::{FINDINGS_INTERVAL, Listing};
 use crate::errors::{Disposition, Retries, Tolerance, decide};
-use crate::meter::TaskMeter;
+use crate::meter::{Step, TaskMeter};
 use crate::tracker::Committable;
 use crate::unit::supervise::UnitContext;
 
@@ -31,6 +31,7 @@ pub(super) struct Polling {
     pub(super) stopping: Stopping,
     can_replay: bool,
     is_exactly_once: bool,
+    is_shadow: bool,
     /// When a pause or a transaction began to wait for the pending read.
     awaited_since: Option<Instant>,
     /// The result of `SourceTask::take_offset` after the last poll. The loop takes it after every poll.
@@ -56,6 +57,7 @@ impl Polling {
             stopping: Stopping::new(&*task, context),
             can_replay: task.can_replay(),
             is_exactly_once: context.environment.uses_transactions(connector_config),
+            is_shadow: context.environment.settings.is_shadow,
             awaited_since: None,
             task,
             offset: None,
@@ -100,6 +102,11 @@ impl Polling {
     /// notification is deferred while records are unsent. As in Kafka Connect, a pending read defers the notification
     /// only with exactly-once, or while the task is stopping.
     pub(super) async fn notify_committed(&mut self, durable: &[Committable]) {
+        // A shadow's records were not written, so its source must not discard them.
+        if self.is_shadow {
+            return;
+        }
+
         let mut all = self.deferred.take().unwrap_or_default();
         all.retain(|(earlier, _)| durable.iter().all(|(partition, _)| partition != earlier));
         all.extend_from_slice(durable);
@@ -133,6 +140,7 @@ impl Polling {
             return Ok(None);
         }
 
+        let _timer = meter.steps.time(Step::Read);
         let max_wait = context.requests.poll_wait(max_wait);
         let began = Instant::now();
         let polled = tokio::select! {

@@ -13,7 +13,7 @@ use towpath_plugin_catalog::stages::Stage;
 use crate::dead_letters::{DeadLetterTopic, JsonForm};
 use crate::diagnostics::{RecordOutcome, RecordSource, UnitMonitor};
 use crate::errors::{Disposition, RecordFailure, RecordReporter, Retries, decide};
-use crate::meter::TaskMeter;
+use crate::meter::{Step, TaskMeter};
 use crate::pipeline::{ErrorPolicy, Failure, PRODUCER, SourcePipeline, Spent};
 use crate::tracker::SourcePlace;
 use crate::unit::Environment;
@@ -154,7 +154,8 @@ impl Processing {
     /// `Config` when a plugin cannot be used. Also fails when the dead letter topic cannot be created.
     pub(super) async fn prepare(context: &UnitContext, start: &TaskStart) -> Result<Self> {
         let environment = &context.environment;
-        let pipeline = new_pipeline(environment, start)?;
+        let mut pipeline = new_pipeline(environment, start)?;
+        pipeline.time_transforms(&context.monitor.meter.steps);
         let policy = ErrorPolicy::from_config(&start.config);
 
         let topic = DeadLetterTopic::open(start, &*environment.clients).await?;
@@ -232,6 +233,7 @@ impl Processing {
 
     /// Runs a batch through the pipeline. Pass each result to [`Self::accept`], in order.
     pub(super) fn attempt_all(&mut self, records: Vec<SourceRecord>) -> Vec<Attempt> {
+        let _timer = self.outcomes.meter.steps.time(Step::Process);
         Attempt::all(&mut self.pipeline, self.dead_letters.is_some(), records, drop)
     }
 

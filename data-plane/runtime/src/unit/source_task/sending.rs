@@ -13,7 +13,7 @@ use tracing::warn;
 use super::pacing::size_of_record;
 use crate::diagnostics::{NO_PROGRESS_AFTER, NoProgress, UnitMonitor};
 use crate::limits::{TaskMemory, ThrottledBy};
-use crate::meter::TaskMeter;
+use crate::meter::{Step, TaskMeter};
 use crate::unit::connection::Connection;
 use crate::unit::supervise::UnitContext;
 
@@ -110,6 +110,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         stop: &CancellationToken,
         mut delivered: impl FnMut(Delivery) -> bool,
     ) -> Result<usize, ClientError> {
+        let _timer = meter.steps.time(Step::Write);
         self.measure(records);
         let mut sent = 0;
         while let Some(rest) = records.get(sent..).filter(|rest| !rest.is_empty()) {

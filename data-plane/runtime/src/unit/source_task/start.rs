@@ -15,6 +15,7 @@ use super::topics::TaskTopics;
 use super::traced::{self, SourceTraces};
 use crate::resources::note_slot;
 use crate::topic_logs::TaskTopicLogs;
+use crate::unit::ownership;
 use crate::unit::rerun::Ended;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::{TaskStart, start_step};
@@ -40,8 +41,12 @@ pub(super) struct Started {
 
 impl Prepared {
     /// Returns `None` if the task is asked to stop first.
-    pub(super) async fn new(context: &UnitContext) -> Result<Option<Self>, Ended> {
+    pub(super) async fn new(context: &UnitContext, version: &str) -> Result<Option<Self>, Ended> {
         let start = Arc::new(TaskStart::new(context)?);
+        if !ownership::acquire(context, None, version).await {
+            return Ok(None);
+        }
+
         let Some(processing) = start_step(Processing::prepare(context, &start), &context.stop).await? else {
             return Ok(None);
         };
@@ -88,7 +93,7 @@ impl Prepared {
         processing.begin(&*task);
 
         let traces = traced::for_task(context, &start);
-        let following = Following::for_task(&*task);
+        let following = Following::for_task(&*task).filter(|_| !task_context.is_shadow());
         let is_observed = traces.is_some() || following.is_some();
         let polling = Polling::new(task, context);
         let helpers = Helpers::for_task(&*polling.task, &processing, context, &start, is_observed);
@@ -112,7 +117,8 @@ fn task_context(
 ) -> SourceTaskContext {
     let mut task_context = SourceTaskContext::new(Arc::clone(&start.connector), start.number, offsets)
         .with_topic_logs(topic_logs(context, start))
-        .with_current_run(current_run(context));
+        .with_current_run(current_run(context))
+        .with_shadow(context.environment.settings.is_shadow);
     if !context.handling.exchanges_reports {
         return task_context;
     }

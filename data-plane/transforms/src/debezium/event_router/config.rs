@@ -4,7 +4,7 @@ use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectorError, ParsedConfig, Result};
 use towpath_connector_kit::key::{DefineAll, flag, optional, text};
 
-use crate::debezium::{choice, release};
+use crate::debezium::{choice, json_payload, release};
 
 const EVENT_ID: &str = "table.field.event.id";
 const EVENT_KEY: &str = "table.field.event.key";
@@ -19,6 +19,7 @@ const ERROR_ON_MISSING: &str = "table.fields.additional.error.on.missing";
 const INVALID_OPERATION: &str = "table.op.invalid.behavior";
 const EXPAND_JSON: &str = "table.expand.json.payload";
 const JSON_NULLS: &str = "table.json.payload.null.behavior";
+const JSON_EMPTY_ARRAYS: &str = "table.json.payload.empty.array.behavior";
 const ROUTE_BY_FIELD: &str = "route.by.field";
 const ROUTE_REGEX: &str = "route.topic.regex";
 const ROUTE_REPLACEMENT: &str = "route.topic.replacement";
@@ -66,8 +67,7 @@ pub(super) struct Columns {
 pub(super) struct Payload {
     /// Whether a string payload is parsed as JSON.
     pub(super) is_expanded: bool,
-    /// Whether null JSON fields are kept, as optional BYTES fields.
-    pub(super) keeps_nulls: bool,
+    pub(super) inference: json_payload::Options,
     /// Whether an empty payload produces a tombstone.
     pub(super) makes_tombstones: bool,
 }
@@ -86,6 +86,8 @@ const PLACEMENTS: [(&str, Placement); 3] = [
 const MISSING: [(&str, bool); 2] = [("error", true), ("ignore", false)];
 /// Values of `table.json.payload.null.behavior`, and whether each keeps nulls.
 const NULLS: [(&str, bool); 2] = [("ignore", false), ("optional_bytes", true)];
+/// Values of `table.json.payload.empty.array.behavior`, and whether each keeps empty arrays.
+const EMPTY_ARRAYS: [(&str, bool); 2] = [("ignore", false), ("optional_string", true)];
 
 pub(in crate::debezium) fn config_def() -> ConfigDef {
     tracing_keys(routing_keys(payload_keys(column_keys())))
@@ -154,6 +156,15 @@ fn payload_keys(def: ConfigDef) -> ConfigDef {
         text(JSON_NULLS, "ignore")
             .valid(Validator::Custom(|key, value| choice::check(&NULLS, key, value)))
             .doc("How to handle nulls in a JSON payload: `ignore` omits the fields, `optional_bytes` keeps them."),
+        text(JSON_EMPTY_ARRAYS, "ignore")
+            .valid(Validator::Custom(|key, value| {
+                choice::check(&EMPTY_ARRAYS, key, value)
+            }))
+            .doc(
+                "How to handle empty arrays in a JSON payload: `ignore` omits the fields, `optional_string` keeps them \
+                 as arrays of strings.",
+            ),
+        json_payload::optional_elements_key(),
     ])
 }
 
@@ -253,7 +264,12 @@ impl Settings {
                 .ok_or_else(|| ConnectorError::config(format!("`{INVALID_OPERATION}` is not set")))?,
             payload: Payload {
                 is_expanded: parsed.boolean(EXPAND_JSON),
-                keeps_nulls: choice::parse(&NULLS, parsed.string(JSON_NULLS)) == Some(true),
+                inference: json_payload::Options {
+                    keeps_nulls: choice::parse(&NULLS, parsed.string(JSON_NULLS)) == Some(true),
+                    keeps_empty_arrays: choice::parse(&EMPTY_ARRAYS, parsed.string(JSON_EMPTY_ARRAYS))
+                        == Some(true),
+                    has_optional_elements: parsed.boolean(json_payload::OPTIONAL_ELEMENTS),
+                },
                 makes_tombstones: parsed.boolean(TOMBSTONES),
             },
             routing: routing.into_iter().collect(),

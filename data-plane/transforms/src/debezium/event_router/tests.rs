@@ -1,15 +1,17 @@
-//! Tests JSON payloads that Debezium itself handles incorrectly. `testdata/debezium.json` covers the rest.
+//! Tests the schemas of JSON arrays, and payloads that Debezium itself handles incorrectly. `testdata/debezium.json` and
+//! the oracle cover the rest.
 
 use serde_json::{Value as Json, json};
 use towpath_connect::transform::RecordOrigin;
+use towpath_connect::{Schema, SchemaRef, Type};
 
-use crate::debezium::json_payload;
+use crate::debezium::json_payload::{self, Options};
 use crate::tests::{Text, transform};
 
 /// Expands the array `text` as a member of a payload. Returns the field names of its elements and the resulting value.
 fn expanded(text: &str) -> Result<(String, String), String> {
     let document = json_payload::read(&format!(r#"{{"member":{text}}}"#))?;
-    let schema = json_payload::schema(Some("payload"), &document, false)?;
+    let schema = json_payload::schema(Some("payload"), &document, Options::default())?;
     let member = &schema.fields()[0].schema;
     let value = json_payload::value(&document["member"], member);
     let fields = member
@@ -29,6 +31,68 @@ fn expanded_json_array_keeps_the_fields_of_all_elements() {
     let (fields, value) = expanded(r#"[{"a":1,"b":{"c":1}},{"b":{"d":"x"},"e":[]},null]"#).unwrap();
     assert_eq!(fields, "a,b");
     assert_eq!(value, "[Struct{a=1,b=Struct{c=1}}, Struct{b=Struct{d=x}}, null]");
+}
+
+/// Routes an event whose payload has the array `text`, and returns the schema of the elements unless the array is omitted.
+fn element_schema(text: &str, setting: Option<(&str, &str)>) -> Option<SchemaRef> {
+    let data: Json = serde_json::from_str(include_str!("../../../testdata/debezium.json")).unwrap();
+    let payload = format!(r#"{{"member":{text}}}"#);
+    let row = json!({
+        "id": "e1", "aggregatetype": "order", "aggregateid": "17", "type": "Made", "payload": payload, "v": 1, "at": 1, "plain": 1,
+    });
+    let source = json!({ "connector": "mysql", "ts_ms": 1 });
+    let event = json!({ "before": null, "after": row, "source": source, "op": "c", "ts_ms": 950 });
+    let record = Text::new(data["schemas"].clone()).record(&json!({ "value": ["outbox", event] }));
+
+    let config = setting
+        .into_iter()
+        .chain([("table.expand.json.payload", "true")])
+        .collect();
+    let mut router = transform("io.debezium.transforms.outbox.EventRouter", &config).unwrap();
+    let routed = router.apply(record, RecordOrigin::Source).unwrap().unwrap();
+
+    let payload = routed.value.as_struct().unwrap();
+    payload.validate().unwrap();
+    payload.schema().field("member")?.schema.value_schema().cloned()
+}
+
+#[test]
+fn objects_in_a_json_array_are_required_if_their_schemas_differ() {
+    for (text, is_optional) in [
+        (r#"[{"a":1}]"#, true),
+        (r#"[{"a":1},{"a":2,"b":null,"c":[]}]"#, true),
+        (r#"[{"a":1},{"a":2,"b":3}]"#, false),
+        (r#"[{"a":1,"b":2},{"b":2,"a":1}]"#, false),
+        (r#"[{"a":[{"b":1}]},{"a":[{"b":1},{}]}]"#, false),
+        (r#"[{"a":1},{},null]"#, true),
+    ] {
+        assert_eq!(
+            element_schema(text, None).unwrap().is_optional(),
+            is_optional,
+            "{text}"
+        );
+        let setting = Some((json_payload::OPTIONAL_ELEMENTS, "true"));
+        assert!(element_schema(text, setting).unwrap().is_optional(), "{text}");
+    }
+}
+
+#[test]
+fn empty_json_array_is_omitted_unless_it_is_kept_as_strings() {
+    let setting = Some(("table.json.payload.empty.array.behavior", "optional_string"));
+    assert_eq!(element_schema("[]", None), None);
+    assert_eq!(
+        element_schema("[]", setting),
+        Some(Schema::optional(Type::String))
+    );
+
+    let nested = element_schema("[[],[1]]", setting).unwrap();
+    assert_eq!(nested.value_schema().unwrap().kind(), Type::Int32);
+}
+
+#[test]
+fn deeply_nested_arrays_of_differing_objects_are_expanded() {
+    let text = format!("{}1{}", r#"[{"a":"#.repeat(60), "},{}]".repeat(60));
+    assert_eq!(expanded(&text).unwrap().0, "a");
 }
 
 #[test]

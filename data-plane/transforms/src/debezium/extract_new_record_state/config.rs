@@ -157,6 +157,7 @@ pub(super) fn parse(config: &ConfigMap) -> Result<ExtractNewRecordState> {
         additions: Additions { fields, headers },
         dropped_fields: DroppedFields::from_config(&parsed),
         plans: SchemaCache::new(),
+        last_delete: None,
         has_warned: false,
         has_dropped_delete: false,
     })

@@ -16,28 +16,32 @@ pub(super) fn by_cause(mut letters: Vec<ConsumedRecord>) -> Vec<v1::DeadLetterCa
     letters.sort_by_key(|letter| Reverse((letter.offset, letter.partition)));
     let mut causes = IndexMap::new();
     for letter in &letters {
-        let [stage, class] =
-            ["stage", "class.name"].map(|name| brief(context(letter, name).unwrap_or_default()));
-        let message = with_causes(
-            context(letter, "exception.message").unwrap_or(NO_CONTEXT),
-            context(letter, "exception.stacktrace").unwrap_or_default(),
-        );
-        let hash =
-            BuildHasherDefault::<DefaultHasher>::new().hash_one((&stage, &class, shape(&message))) >> 24;
-
-        let cause = causes.entry(hash).or_insert_with(|| v1::DeadLetterCause {
-            id: format!("{hash:010x}"),
-            stage,
-            class,
-            message,
-            letters: Vec::new(),
-        });
+        let cause = cause_of(letter);
+        let cause = causes.entry(cause.id.clone()).or_insert(cause);
         cause.letters.push(id_of(letter));
     }
 
     let mut causes: Vec<_> = causes.into_values().collect();
     causes.sort_by_key(|cause| Reverse(cause.letters.len()));
     causes
+}
+
+/// Returns the cause of a dead letter, without any letters.
+pub(super) fn cause_of(letter: &ConsumedRecord) -> v1::DeadLetterCause {
+    let [stage, class] = ["stage", "class.name"].map(|name| brief(context(letter, name).unwrap_or_default()));
+    let message = with_causes(
+        context(letter, "exception.message").unwrap_or(NO_CONTEXT),
+        context(letter, "exception.stacktrace").unwrap_or_default(),
+    );
+    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&stage, &class, shape(&message))) >> 24;
+
+    v1::DeadLetterCause {
+        id: format!("{hash:010x}"),
+        stage,
+        class,
+        message,
+        ..v1::DeadLetterCause::default()
+    }
 }
 
 /// Appends the `Caused by:` messages of the stack trace. Converters wrap all errors in one generic message, so only the

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use towpath_connect::ConverterRole;
 use towpath_kafka_api::{ConsumedRecord, OffsetRanges, ReadAs, Subscription, TopicReader};
+use towpath_wire::dead_letters::position;
 use towpath_wire::v1;
 
 use super::causes::by_cause;
@@ -11,7 +12,7 @@ use super::shown::{self, Decoder, brief};
 use super::{RecordsError, Subject, checked_limit, refuse, window};
 
 pub(super) const CONTEXT_PREFIX: &str = "__connect.errors.";
-const MAX_DEAD_LETTERS: u32 = 1_000;
+pub(super) const MAX_DEAD_LETTERS: u32 = 1_000;
 /// The display limit for a key or value. It keeps a dead letter within the 4 MB message limit of gRPC clients.
 const SHOWN_BYTES: usize = 512 << 10;
 
@@ -46,6 +47,7 @@ impl Subject<'_> {
 
         Ok(v1::DeadLetters {
             topic: self.dlq_topic()?.to_owned(),
+            topic_id: self.dlq_id(&*reader)?,
             causes: by_cause(letters),
             before,
             is_partial: !unread.is_empty(),
@@ -53,7 +55,8 @@ impl Subject<'_> {
     }
 
     pub(super) fn dead_letter(&self, id: String) -> Result<v1::DeadLetter, RecordsError> {
-        let mut letter = self.find_dead_letters(&[id])?.remove(0);
+        let (reader, ranges) = self.open_dlq()?;
+        let mut letter = self.find_dead_letters(&*reader, ranges, &[id])?.remove(0);
         let mut record = shown::raw(&letter, SHOWN_BYTES);
         let original_topic = context(&letter, "topic").map(brief);
 
@@ -76,11 +79,18 @@ impl Subject<'_> {
             record: Some(record),
             original_topic,
             decoded_value,
+            topic_id: self.dlq_id(&*reader)?,
+            is_replayed: false,
         })
     }
 
     /// Fetches the dead letters with these ids, without duplicates and in partition order. Fails if any is missing.
-    pub(super) fn find_dead_letters(&self, ids: &[String]) -> Result<Vec<ConsumedRecord>, RecordsError> {
+    pub(super) fn find_dead_letters(
+        &self,
+        reader: &dyn TopicReader,
+        mut ranges: OffsetRanges,
+        ids: &[String],
+    ) -> Result<Vec<ConsumedRecord>, RecordsError> {
         if !(1..=MAX_DEAD_LETTERS as usize).contains(&ids.len()) {
             return refuse(format!(
                 "`letters` must name from 1 to {MAX_DEAD_LETTERS} dead letters"
@@ -91,7 +101,6 @@ impl Subject<'_> {
             .iter()
             .map(|id| place(id))
             .collect::<Result<BTreeSet<_>, _>>()?;
-        let (reader, mut ranges) = self.open_dlq()?;
         for (at, range) in &mut ranges {
             let offsets = places.range((at.partition, range.start)..(at.partition, range.end));
             *range = offsets
@@ -101,12 +110,12 @@ impl Subject<'_> {
                 .map_or(0..0, |(first, last)| first.1..last.1 + 1);
         }
 
-        let (letters, unread) = window::read(&*reader, ranges, |letter| {
+        let (letters, unread) = window::read(reader, ranges, |letter| {
             (places.contains(&(letter.partition, letter.offset)) && self.owns(&letter)).then_some(letter)
         })?;
         if !unread.is_empty() {
             return refuse(
-                "the dead letters could not be read within the limits of one request: name fewer, or lower `--limit`",
+                "the dead letters could not be read within the limits of one request: name fewer, or lower the limit",
             );
         }
 
@@ -122,7 +131,12 @@ impl Subject<'_> {
         }
     }
 
-    fn dlq_topic(&self) -> Result<&str, RecordsError> {
+    /// Returns the ID of the DLQ topic, or an empty string if the brokers report none.
+    pub(super) fn dlq_id(&self, reader: &dyn TopicReader) -> Result<String, RecordsError> {
+        Ok(reader.topic_id(self.dlq_topic()?)?.unwrap_or_default())
+    }
+
+    pub(super) fn dlq_topic(&self) -> Result<&str, RecordsError> {
         const KEY: &str = "errors.deadletterqueue.topic.name";
         match self.config.get(KEY).map(str::trim) {
             None | Some("") => refuse(format!(
@@ -133,7 +147,7 @@ impl Subject<'_> {
         }
     }
 
-    fn open_dlq(&self) -> Result<(Box<dyn TopicReader>, OffsetRanges), RecordsError> {
+    pub(super) fn open_dlq(&self) -> Result<(Box<dyn TopicReader>, OffsetRanges), RecordsError> {
         let topic = Subscription::Topics(vec![self.dlq_topic()?.to_owned()]);
         let reader = self.reader(ReadAs::Producer)?;
         let ranges = window::available(&*reader, &reader.partitions(&topic)?)?;
@@ -142,7 +156,7 @@ impl Subject<'_> {
 
     /// Whether the dead letter belongs to this connector. Connectors may share a DLQ topic, while the user's role may
     /// grant access to only one of them. A dead letter without context headers could be any connector's, so each lists it.
-    fn owns(&self, letter: &ConsumedRecord) -> bool {
+    pub(super) fn owns(&self, letter: &ConsumedRecord) -> bool {
         context(letter, "connector.name").is_none_or(|name| name == self.name)
     }
 }
@@ -162,12 +176,9 @@ pub(super) fn context<'a>(letter: &'a ConsumedRecord, name: &str) -> Option<&'a 
 }
 
 fn place(id: &str) -> Result<(i32, i64), RecordsError> {
-    match id
-        .split_once(':')
-        .map(|(partition, offset)| (partition.parse(), offset.parse()))
-    {
-        Some((Ok(partition), Ok(offset))) => Ok((partition, offset)),
-        _ => refuse(format!(
+    match position(id) {
+        Some(place) => Ok(place),
+        None => refuse(format!(
             "`{}` does not name a dead letter: write PARTITION:OFFSET, for example `0:17`",
             brief(id)
         )),

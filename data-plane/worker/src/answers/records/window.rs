@@ -10,7 +10,7 @@ use super::{RecordsError, refuse};
 
 pub(super) const MAX_PARTITIONS: usize = 1_000;
 /// The maximum size of the records that one request holds in memory.
-const MAX_BYTES: usize = 32 << 20;
+pub(super) const MAX_BYTES: usize = 32 << 20;
 
 /// Returns the current offset range of each partition.
 pub(super) fn available(
@@ -68,7 +68,7 @@ pub(super) fn read(
     Ok((records, unread))
 }
 
-fn size(record: &ConsumedRecord) -> usize {
+pub(super) fn size(record: &ConsumedRecord) -> usize {
     let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let headers = record
         .headers

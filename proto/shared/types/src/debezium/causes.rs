@@ -1,4 +1,7 @@
-//! The codes with which a CDC source's validation marks the messages that the checks of a pipeline treat specially.
+//! The codes with which a CDC source's validation marks the messages that the checks of a pipeline or a migration treat
+//! specially.
+
+use crate::ErrorCode;
 
 /// The filters match no table.
 pub const NO_TABLE: &str = "no-table";
@@ -10,3 +13,5 @@ pub const CANNOT_LOCK: &str = "cannot-lock";
 pub const OTHER_ENGINE: &str = "other-engine";
 /// An expression of a `column.*` setting matches no column.
 pub const NO_COLUMN: &str = "no-column";
+/// Another client is reading the replication slot. Unlike the other codes, this one is also sent to kcctl.
+pub const SLOT_IN_USE: &str = ErrorCode::ResourceInUse.as_str();

@@ -94,6 +94,9 @@ impl<'a> Copies<'a> {
         if let Some(host) = host {
             config["java.host"] = host.into();
         }
+        if implementation == "native" {
+            config["change.events.rounding"] = "allow".into();
+        }
         let (rest, path) = (&self.cluster.rest, format!("/connectors/{}-{table}", self.name));
         let (status, answer) = rest
             .call(Method::PUT, &format!("{path}/config"), Some(&config))
@@ -120,7 +123,7 @@ impl<'a> Copies<'a> {
     fn event(&self, op: &str, id: i32) -> (String, Option<String>) {
         let key = [
             json!({"field": "region", "type": "string", "value": "eu"}),
-            json!({"field": "Id", "type": "int32", "value": id}),
+            json!({"field": "Id", "type": "int32", "value": id, "default": 0}),
         ];
         let secret = [json!({"field": "secret", "type": "string", "value": "x"})];
         let fields = [&self.fields[..], &secret, &key].concat();
@@ -163,7 +166,8 @@ impl<'a> Copies<'a> {
             waited.unwrap_or_else(|error| panic!("{error}\n{}", self.cluster.logs()));
             let columns = match self.service {
                 Service::Postgres => format!(
-                    "SELECT attname, format_type(atttypid, atttypmod), attnotnull, pg_get_expr(adbin, adrelid) \
+                    "SELECT attname, format_type(atttypid, atttypmod), attnotnull, \
+                     regexp_replace(pg_get_expr(adbin, adrelid), '^nextval.*', 'nextval') \
                      FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
                      WHERE attrelid = '{table}'::regclass AND attnum > 0 ORDER BY attnum"
                 ),

@@ -117,13 +117,13 @@ async fn format_change_by_worker_settings_stops_a_migration() {
         .await
         .unwrap();
 
-    let plan = migrate(&old, &new, &["plan"], 1).await;
+    let plan = migrate(&old, &new, &["plan", "--verbose"], 1).await;
     for name in [&source, &sink] {
         let problem =
             format!("{name}: 5 of 5 sampled values of topic \"{topic}\" do not match `value.converter`");
         assert!(plan.contains(&problem), "{plan}");
     }
-    assert_eq!(plan.matches("cannot move").count(), 2, "{plan}");
+    assert_eq!(plan.matches("blocked by the record format").count(), 2, "{plan}");
     assert!(
         plan.contains(&format!("{explicit}: 5 sampled record(s) of 1 topic(s) match")),
         "{plan}"

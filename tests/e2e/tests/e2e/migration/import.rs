@@ -191,8 +191,13 @@ async fn import_continues_the_connectors_of_a_stopped_java_worker_without_loss_o
     println!("a connector that is resumed in Kafka Connect stops in Towpath");
     change(&pipelines.machine.rest, "file", "resume").await;
     pipelines.machine.rest.wait_running("file", 1).await;
-    assert!(server.logs("connector stopped here").await.contains("\"file\""));
-    wait_states(&server.rest, "file", "STOPPED", 0).await;
+    assert!(
+        server
+            .logs("active in two places")
+            .await
+            .contains("connector=file")
+    );
+    wait_states(&server.rest, "file", "RESTARTING", 1).await;
     server.rest.wait_running("table", 1).await;
     server.stop().await;
 }

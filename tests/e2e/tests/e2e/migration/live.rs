@@ -151,10 +151,12 @@ impl Migration {
             .await;
         assert_eq!(status, 201, "{body}");
         wait_state(&self.old, "beats", "STOPPED").await;
-        let plan = self.migrate(&["plan"], 1).await;
-        assert_eq!(plan.matches("runs natively").count(), 8);
-        assert_eq!(plan.matches("runs as a Java plugin").count(), 2);
+        let plan = self.migrate(&["plan", "--verbose"], 1).await;
+        assert_eq!(plan.matches("   native   ").count(), 8, "{plan}");
+        assert_eq!(plan.matches("   Java   ").count(), 2, "{plan}");
         assert!(plan.contains("MirrorHeartbeatConnector` is missing"));
+        assert!(plan.contains("`towpath plugin install org.apache.kafka:connect-mirror:"));
+        assert!(!plan.contains("`slot.name`"), "{plan}");
         self.migrate(&["run", "beats"], 1).await;
         assert_eq!(self.new.rest.get("/connectors").await, json!([]));
         self.old

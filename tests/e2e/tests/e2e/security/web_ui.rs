@@ -110,6 +110,16 @@ async fn web_ui_requires_a_login_and_offers_only_permitted_actions() {
     }
     a_bulk_action_reports_the_connector_that_was_denied(&browser).await;
 
+    // A demotion removes the buttons without a reload.
+    browser.click("orders").await;
+    browser.sees(".title", "Restart").await;
+    shell
+        .run("sed -i s/operator:orders/viewer:orders/ access.yaml")
+        .unwrap();
+    let is_read_only = "const title = document.querySelector('.title'); \
+                        return !!title?.querySelector('.badge') && !title.querySelector('button')";
+    browser.until(is_read_only, &[]).await;
+
     shell.run("sed -i /team/d access.yaml").unwrap();
     browser.sees("#login", "token is not accepted").await;
     browser.assert_no_faults().await;

@@ -18,7 +18,7 @@ fn fill_in(key: &str, placeholder: &str, port: u16, key_file: &Path) -> String {
     match (key, placeholder.split_once(DOMAIN)) {
         ("database.hostname", _) => "127.0.0.1".to_owned(),
         ("database.port", _) => port.to_string(),
-        ("gcs.credentials.path", _) => key_file.display().to_string(),
+        ("gcs.credentials.path" | "file", _) => key_file.display().to_string(),
         (_, Some((before, after))) => {
             let scheme = before.trim_end_matches(char::is_alphanumeric);
             let path = after.trim_start_matches(|c: char| c == ':' || c.is_ascii_digit());

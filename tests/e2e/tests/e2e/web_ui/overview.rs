@@ -170,5 +170,11 @@ async fn workers_view_shows_zone_and_budget_and_can_drain_and_undrain() {
     browser.sees("main", "Balancing by load would move nothing").await;
     browser.click("Undrain worker-0:8083").await;
     browser.sees(first, "Live").await;
+
+    cluster.lose_worker(1);
+    browser.sees("[data-key='worker-1:8083']:has(time)", "Lost").await;
+    browser.click("Cluster events").await;
+    browser.click("Problems 1").await;
+    browser.sees(".timeline li:only-child", "Worker lost").await;
     browser.assert_no_faults().await;
 }

@@ -124,6 +124,9 @@ async fn page_offers_a_repair_and_shows_no_good_state_during_an_outage() {
     browser
         .sees("dialog [role=alert]", "could not remove replication slot")
         .await;
+    browser
+        .sees("dialog [role=alert] strong", "Delete the connectors even if")
+        .await;
     browser.sees(".title", "Degraded").await;
     browser.sees("[aria-label=Health]", "retains all new WAL").await;
     assert_eq!(second.sql(&restore).await, "");

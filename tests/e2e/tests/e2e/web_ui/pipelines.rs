@@ -41,7 +41,11 @@ async fn fill_form(browser: &Browser, name: &str, [from, to]: [&str; 2]) {
 }
 
 async fn create(browser: &Browser, name: &str, source: &Postgres<'_>, copy: &Postgres<'_>) {
-    fill_form(browser, name, [&source.url(), &format!("{}_absent", copy.url())]).await;
+    fill_form(browser, name, ["no URL", &format!("{}_absent", copy.url())]).await;
+    browser.click("Check").await;
+    // The server's message names `--from`.
+    browser.sees("[aria-label=Findings] p strong", "Source URL").await;
+    browser.fill("Source URL", &source.url()).await;
     browser.click("Start pipeline").await;
     browser.sees("[aria-label=Findings]", "does not exist").await;
     browser.sees("[aria-label=Findings] .detail", "Target URL").await;
@@ -138,7 +142,7 @@ async fn adopt_only_with_consent(browser: &Browser, name: &str, source: &Postgre
 }
 
 async fn assert_sql_is_unaltered(browser: &Browser) {
-    let show = "return import('./ui/health.js').then(({ withCode }) =>
+    let show = "return import('./ui/messages.js').then(({ withCode }) =>
         withCode(arguments[0]).map((part) => (part.tagName ? `<${part.textContent}>` : part)).join(''))";
     // Angle brackets stand for the backticks that are markup.
     for expected in [

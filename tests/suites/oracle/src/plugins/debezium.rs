@@ -278,6 +278,14 @@ fn messages() -> Vec<Json> {
     let contents = [
         r#"{"id":"1","aggregatetype":"order","aggregateid":"7","payload":"{}","none":null}"#,
         r#"{"id":2,"big":5000000000,"total":1.5,"paid":true,"tags":["a"],"to":{"city":"Oslo","at":{"x":1}}}"#,
+        // The JAR merges an array's objects in an order that varies between JVMs. These give one schema in any order.
+        r#"{"items":[{"a":1},{"a":2},null]}"#,
+        r#"{"items":[{"a":1,"b":"x"},{"a":2}]}"#,
+        r#"{"items":[{"a":1,"b":null},{"a":2,"b":"x"}]}"#,
+        r#"{"items":[{"a":1},{"a":2,"b":null,"c":[]}]}"#,
+        r#"{"order":{"items":[{"parts":[{"a":1},{}]},{"parts":[{"a":2},{}]}]}}"#,
+        r#"{"rows":[[{"a":1},{"a":1,"b":2}],[{"a":1}]]}"#,
+        r#"{"rows":[[{"a":1}],[{"a":1},{}]],"none":[],"numbers":[null,1]}"#,
         "{}",
     ];
     let message = |content| {

@@ -8,6 +8,7 @@ use towpath_sql_client::database::Database;
 use super::types::{self, Column};
 use crate::sink::keys::debezium as keys;
 use crate::sink::layout::{Layout, Origin, Shapes};
+use crate::sink::rounding::Rounding;
 use crate::sink::settings::{Fields, KeyMode, SinkSettings, trimmed};
 
 /// The schema parameter with the name that a column has in the source, before the field's name was sanitized.
@@ -99,6 +100,7 @@ impl Columns {
                 let column = Column {
                     schema: &schema,
                     is_key: index < layout.keys.len(),
+                    may_round: settings.events.rounding == Rounding::Allow,
                     postgis_schema: &self.postgis_schema,
                 };
                 column.apply(field, settings.database());

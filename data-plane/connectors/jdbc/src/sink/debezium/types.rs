@@ -2,7 +2,7 @@
 //! that a source adds for `column.propagate.source.type`.
 
 use towpath_connect::data::logical;
-use towpath_connect::{Schema, Type};
+use towpath_connect::{Schema, Type, Value};
 use towpath_sql_client::database::Database;
 
 use crate::sink::capacity::{MYSQL_PRECISION, MYSQL_SCALE};
@@ -41,6 +41,8 @@ const POSTGRES_STRINGS: [&str; 12] = [
 pub(super) struct Column<'s> {
     pub(super) schema: &'s Schema,
     pub(super) is_key: bool,
+    /// Whether the user accepts Debezium's types even where they round.
+    pub(super) may_round: bool,
     pub(super) postgis_schema: &'s str,
 }
 
@@ -48,25 +50,16 @@ impl Column<'_> {
     /// Sets the field's column type. The sink's own type is kept if it equals Debezium's, or if Debezium has no type that
     /// stores the values exactly.
     pub(super) fn apply(&self, field: &mut Field, database: Database) {
-        let sql_type = match database {
+        field.debezium_type = match database {
             Database::Postgres => self.postgres(),
             Database::MySql | Database::Sqlite => self.mysql(),
         };
 
-        // Drop a default that cannot be written as a literal. The event does not name a serial column's sequence, and
-        // the sink has no literals for the other types here. MySQL would read the literal of a `TIMESTAMP` in the
-        // server's zone.
-        let has_no_literal = self.source_type().ends_with("serial")
-            || match (database, self.logical_name()) {
-                (Database::MySql, name) => name == "ZonedTimestamp",
-                (_, name) => {
-                    name.ends_with("Vector") || matches!(sql_type.as_deref(), Some("hstore" | "bit(1)"))
-                }
-            };
-        if has_no_literal && field.default.take().is_some() {
+        // The event does not name a serial column's sequence.
+        let is_unknown = source_type(self.schema).ends_with("serial") || !has_literal(field, database);
+        if is_unknown && field.default.take().is_some() {
             field.has_unknown_default = true;
         }
-        field.debezium_type = sql_type;
     }
 
     /// Returns the name of a Debezium logical type without its package. A Connect logical type gets the name that
@@ -80,11 +73,6 @@ impl Column<'_> {
             name if name.starts_with("io.debezium.") => name.rsplit('.').next().unwrap_or_default(),
             _ => "",
         }
-    }
-
-    fn source_type(&self) -> String {
-        let name = self.schema.parameter("__debezium.source.column.type");
-        name.unwrap_or_default().to_ascii_lowercase()
     }
 
     fn number<T: std::str::FromStr>(&self, parameter: &str) -> Option<T> {
@@ -124,7 +112,7 @@ impl Column<'_> {
 
     /// Returns `char` or `varchar` with its length, if the source column is one of these.
     fn characters(&self) -> Option<(&'static str, u32)> {
-        match self.source_type().as_str() {
+        match source_type(self.schema).as_str() {
             "char" | "character" | "bpchar" | "nchar" => Some(("char", self.source_length().unwrap_or(1))),
             "varchar" | "varchar2" | "character varying" | "nvarchar" | "nvarchar2" => {
                 Some(("varchar", self.source_length()?))
@@ -134,9 +122,10 @@ impl Column<'_> {
     }
 
     fn postgres(&self) -> Option<String> {
-        let source = self.source_type();
+        let source = source_type(self.schema);
         Some(match self.logical_name() {
             "Decimal" => self.decimal(POSTGRES_PRECISION, POSTGRES_PRECISION)?,
+            "VariableScaleDecimal" if self.may_round => "double precision".to_owned(),
             "Date" => "date".to_owned(),
             "Time" | "MicroTime" | "NanoTime" => format!("time({})", self.fraction()),
             "Timestamp" | "MicroTimestamp" | "NanoTimestamp" => format!("timestamp({})", self.fraction()),
@@ -192,6 +181,7 @@ impl Column<'_> {
     fn mysql(&self) -> Option<String> {
         Some(match self.logical_name() {
             "Decimal" => self.decimal(MYSQL_PRECISION, MYSQL_SCALE)?,
+            "VariableScaleDecimal" if self.may_round => "double".to_owned(),
             "Time" | "MicroTime" | "NanoTime" => format!("time({})", self.fraction()),
             "Timestamp" | "MicroTimestamp" | "NanoTimestamp" => format!("datetime({})", self.fraction()),
             "ZonedTimestamp" => format!("timestamp({})", self.fraction()),
@@ -212,7 +202,7 @@ impl Column<'_> {
     }
 
     fn plain_mysql(&self) -> Option<String> {
-        let source = self.source_type();
+        let source = source_type(self.schema);
         match (self.schema.kind(), source.as_str()) {
             (Type::Boolean, _) | (Type::Int16, "boolean") => Some("tinyint(1)".to_owned()),
             (Type::Int8 | Type::Int16 | Type::Int32, "tinyint" | "mediumint" | "integer") => {
@@ -242,6 +232,61 @@ impl Column<'_> {
             },
             _ => None,
         }
+    }
+}
+
+fn source_type(schema: &Schema) -> String {
+    let name = schema.parameter("__debezium.source.column.type");
+    name.unwrap_or_default().to_ascii_lowercase()
+}
+
+/// Whether the sink can write the field's default as a literal. MySQL would read that of a `TIMESTAMP` in the server's zone.
+fn has_literal(field: &Field, database: Database) -> bool {
+    let name = field.schema.name().unwrap_or_default();
+    match database {
+        Database::MySql => name != "io.debezium.time.ZonedTimestamp",
+        Database::Postgres | Database::Sqlite => {
+            !name.ends_with("Vector") && !matches!(field.debezium_type.as_deref(), Some("hstore" | "bit(1)"))
+        }
+    }
+}
+
+/// Returns the field as Debezium defines its column in a new table. There, a default that the event misstates, such as
+/// 1970 for `now()`, is harmless, because every row gets its own value. An added column would give it to the existing rows.
+pub(crate) fn for_new_table(field: &Field, database: Database) -> Field {
+    let mut field = field.clone();
+    let source_type = source_type(&field.schema);
+    let is_serial = matches!(
+        (field.schema.kind(), source_type.as_str()),
+        (Type::Int16, "smallserial") | (Type::Int32, "serial") | (Type::Int64, "bigserial")
+    );
+    if is_serial && database == Database::Postgres && !field.is_optional {
+        field.debezium_type = Some(source_type);
+    }
+
+    field.default = match field.schema.default_value() {
+        _ if has_no_default_in_debezium(&field, database) => None,
+        _ if !field.has_unknown_default || !has_literal(&field, database) => return field,
+        // MySQL's events have the literal with its escapes, and `sql_mode` decides what a backslash means.
+        Some(Value::String(text)) if text.contains('\\') => return field,
+        Some(Value::String(text)) => Some(Value::string(text.replace("''", "'"))),
+        stated => stated.cloned(),
+    };
+    field.has_unknown_default = false;
+    field
+}
+
+/// Whether Debezium creates the field's column without a default, whatever the event states.
+fn has_no_default_in_debezium(field: &Field, database: Database) -> bool {
+    match (database, field.debezium_type.as_deref()) {
+        (Database::Postgres, Some(name)) => {
+            name.starts_with("bit") || name.ends_with("serial") || !has_literal(field, database)
+        }
+        (Database::MySql, Some(name)) => {
+            name.ends_with("text") || name.ends_with("blob") || name.starts_with("varbinary")
+        }
+        (Database::MySql, None) => matches!(field.field_type.kind, Kind::Text | Kind::Json | Kind::Bytes),
+        (Database::Postgres, None) | (Database::Sqlite, _) => false,
     }
 }
 

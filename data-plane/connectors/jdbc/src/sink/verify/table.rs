@@ -120,6 +120,30 @@ impl<S: TargetSession> ComparedTable<S> {
         Arc::new(bind(settings, wanted, 0, &facts))
     }
 
+    /// See [`TargetReader::definition`](towpath_connect::verify::TargetReader::definition).
+    pub(super) fn definition(&self) -> Vec<(String, String)> {
+        let describe = |column: &TableColumn| {
+            let is_declared = !column.declared.is_empty();
+            let sql_type = if is_declared {
+                &column.declared
+            } else {
+                &column.sql_type
+            };
+            let not_null = if column.is_nullable { "" } else { " NOT NULL" };
+            let fallback = match column.fallback {
+                Fallback::Null => "",
+                Fallback::Constant | Fallback::Sequence => " with a default",
+                Fallback::Identity | Fallback::Generated => " GENERATED",
+            };
+            (column.name.clone(), format!("{sql_type}{not_null}{fallback}"))
+        };
+
+        let columns = self.facts.iter().flat_map(|facts| &facts.columns).map(describe);
+        let primary = self.unique_keys.iter().find(|key| key.is_primary);
+        let primary = primary.map(|key| ("PRIMARY KEY".to_owned(), key.columns.join(", ")));
+        columns.chain(primary).collect()
+    }
+
     pub(super) fn has_key(&self) -> bool {
         !self.key.is_empty()
     }

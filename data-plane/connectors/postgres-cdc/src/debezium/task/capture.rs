@@ -235,7 +235,7 @@ impl Capture {
             Box::pin(watch.take_baseline(&mut database)).await?;
         }
 
-        let created = if streams {
+        let mut created = if streams {
             Box::pin(self.prepare_publication(&mut database)).await?;
             self.prepare_slot(&mut database).await?
         } else {
@@ -276,6 +276,9 @@ impl Capture {
             Phase::Snapshot(YieldingSnapshot::new(snapshot, &self.monitor))
         } else if streams {
             Box::pin(auto_backfill::take_if_missing(&mut database, &mut self.records)).await?;
+            // Only the connection that has created a temporary slot can read it.
+            let owner = created.take_if(|_| self.settings.slot.is_temporary);
+            database.spare = owner.map(|created| created.connection);
             let mut stream = Stream::start(database, &self.monitor, &self.records).await?;
             stream.confirm(self.durable.unwrap_or_default());
             Phase::Streaming(Box::new(stream), Box::default())
@@ -336,6 +339,12 @@ impl Capture {
         }
 
         let settings = Arc::clone(&self.settings);
+        if settings.slot.is_temporary && self.has_position {
+            return Err(ConnectorError::external(
+                "the replication connection has ended, and the temporary slot with it; start the shadow again",
+            ));
+        }
+
         let found = slot::find(database).await?;
         let server = Server::read(database).await?;
         let usable = found
@@ -497,6 +506,11 @@ impl Capture {
         let is_streaming = matches!(self.phase, Phase::Streaming(..));
         common.metrics.set_connected(is_streaming);
         self.report_reads();
+
+        // A shadow is told of no commit, and never reads a change twice.
+        if self.settings.slot.is_temporary {
+            self.confirm(&self.records.position.clone());
+        }
         outcome
     }
 

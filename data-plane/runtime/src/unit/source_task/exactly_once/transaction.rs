@@ -14,7 +14,7 @@ use tracing::warn;
 use super::Ended;
 use super::offsets::{NewestOffsets, PartitionOffset};
 use super::stored::StoredOffsets;
-use crate::meter::TaskMeter;
+use crate::meter::{Step, TaskMeter};
 use crate::tracker::Committable;
 use crate::unit::source_task::pacing::size_of_record;
 use crate::unit::source_task::processing::Processed;
@@ -262,6 +262,7 @@ impl Transaction {
         if self.is_abandoned || (!self.is_open && !self.are_offsets_alone_due(stop)) {
             return Ok(Vec::new());
         }
+        let _timer = meter.steps.time(Step::Write);
 
         let stop_grace = self.stop_grace;
         let began = Instant::now();

@@ -1,10 +1,10 @@
-//! Finds the key that a user probably meant.
+//! Finds the key or class that a user probably meant.
 
 /// The length from which a key may be two edits away from a suggestion. Shorter keys may be only one edit away.
 const LONG_KEY_CHARS: usize = 10;
 
 /// Returns the closest candidate within one or two edits, ignoring case and treating `_` and `-` as dots.
-pub(super) fn closest<'c>(key: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
+pub fn closest<'c>(key: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
     let key = normalized(key);
     let allowed = if key.len() < LONG_KEY_CHARS { 1 } else { 2 };
     let distances = candidates.into_iter().filter_map(|candidate| {
