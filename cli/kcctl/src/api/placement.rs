@@ -19,6 +19,21 @@ impl Client for PlacementClient<TracedChannel> {
 }
 
 impl Cluster {
+    /// Starts the processes of a connector's plugins on the workers that may run it.
+    pub(crate) async fn prepare_workers(&self, name: &str) -> Result<(), ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                let path = connector_path(name, "/prepare");
+                rest.await_long(Method::POST, &path, None).await.map(drop)
+            }
+            Self::Grpc(grpc) => {
+                let connector = name.to_owned();
+                let answer = grpc.ask(PlacementClient::prepare, v1::PrepareRequest { connector });
+                answer.await.map(drop)
+            }
+        }
+    }
+
     /// Pins a task or connector instance to `worker`, or removes its pin.
     pub(crate) async fn pin(
         &self,

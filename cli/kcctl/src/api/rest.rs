@@ -91,9 +91,17 @@ impl Rest {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, ApiError> {
+        self.parse(&self.await_long(method, path, body).await?.body)
+    }
+
+    pub(super) async fn await_long(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Answer, ApiError> {
         let policy = self.retry_policy.for_long_request();
-        let attempts = policy.run(async || self.attempt(method.clone(), path, body).await);
-        self.parse(&Box::pin(attempts).await?.body)
+        Box::pin(policy.run(async || self.attempt(method.clone(), path, body).await)).await
     }
 
     async fn attempt(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer, ApiError> {

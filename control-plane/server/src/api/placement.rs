@@ -106,6 +106,7 @@ pub(super) fn operations() -> Vec<Operation> {
 
 fn prepare_operation() -> Operation {
     Operation::audited("connector.prepare", Need::Connector(Operator))
+        .grpc("Placement/Prepare")
         .rest("POST /connectors/{name}/prepare", "prepareConnector", prepare)
         .summary("Start a connector's JVM or other plugin processes on the workers that may run it")
         .not_in_kafka_connect()
@@ -196,6 +197,12 @@ impl Placement for GrpcApi {
         let request = request.into_inner();
         app.pin(&request.connector, request.task, None).await?;
         Ok(Response::new(v1::UnpinResponse {}))
+    }
+
+    async fn prepare(&self, request: Request<v1::PrepareRequest>) -> GrpcResult<v1::PrepareResponse> {
+        let app = self.app_for(&request)?;
+        app.prepare_workers(&request.into_inner().connector).await?;
+        Ok(Response::new(v1::PrepareResponse {}))
     }
 
     async fn dry_run(&self, request: Request<v1::DryRunRequest>) -> GrpcResult<v1::RebalancePlan> {

@@ -263,6 +263,8 @@ fn compare_keys(fit: &mut Fit, config: &ConnectorConfig, there: &ConfigInfos, he
     let is_java = fit.implementation == Some(Implementation::Java);
     let is_comparable = |key: &str| match key {
         "connector.plugin.version" => is_java,
+        // Debezium's MySQL connector declares another default than it uses.
+        "topic.naming.strategy" => false,
         _ => !key.ends_with(".plugin.version"),
     };
     // A plugin that declares no default derives the value in its code, so there is nothing to compare.

@@ -52,6 +52,10 @@ impl Handover<'_> {
         self.is_located = true;
         if entry.owner != to {
             entry.config = Some(self.prepare(entry).await?);
+            if to == Side::Towpath && entry.state != TargetState::Stopped {
+                // Ignore a failure, because a JVM that is not started yet only lengthens the pause.
+                drop(self.sides.towpath.cluster.prepare_workers(self.name).await);
+            }
             entry = self.change_owner(entry).await?;
         }
 

@@ -39,7 +39,7 @@ const ALLOWED: [(&str, &str); 12] = [
          POST:C/runs Runs/Start POST:C/health/acknowledge Verdicts/Acknowledge \
          POST:C/verifications POST:C/verifications/{number}/cancel Verifications/Start Verifications/Cancel \
          DELETE:C/shadow Shadows/Cancel \
-         POST:C/prepare \
+         POST:C/prepare Placement/Prepare \
          PUT:C/worker DELETE:C/worker PUT:C/tasks/{task}/worker DELETE:C/tasks/{task}/worker Placement/Move Placement/Unpin \
          GET:C/records GET:C/dead-letters GET:C/dead-letters/letter Records/Tap Records/ListDeadLetters Records/GetDeadLetter",
     ),
