@@ -28,8 +28,11 @@ impl App {
         let connector = request.connector.clone();
         request.config.insert("name".to_owned(), connector.clone());
 
-        // Validate both configurations, because only validation enforces the policy for client overrides.
+        // The connector must fit its tenant's quotas, but uses none of them while it is only a shadow.
         let config: ConnectorConfig = request.config.iter().collect();
+        self.release_quota(self.reserve_quota(&connector, &config).await?);
+
+        // Validate both configurations, because only validation enforces the policy for client overrides.
         let validated = self.check(&connector, config.clone()).await?;
         if !request.scratch.is_empty() {
             self.check(
@@ -151,14 +154,16 @@ impl App {
     }
 }
 
-/// Removes what can quote a record: the examples, and the messages of errors.
+/// Removes what can quote a record: the examples, the messages of errors, and paths, which contain the keys of maps.
 fn hide_records(shadow: &mut v1::Shadow) {
-    shadow
-        .differences
-        .iter_mut()
-        .for_each(|difference| difference.example = None);
+    for difference in &mut shadow.differences {
+        difference.example = None;
+        difference
+            .field
+            .truncate(difference.field.find('.').unwrap_or(usize::MAX));
+    }
     shadow.notes.clear();
-    if shadow.state == "FAILED" {
+    if shadow.state != "RUNNING" && shadow.reason.is_some() {
         shadow.reason = Some(HIDDEN.to_owned());
     }
 }

@@ -98,7 +98,11 @@ impl SourceConnector for PostgresConnector {
         let config = &mut shadowing.config;
         config.remove("replica.identity.autoset.values");
         config.insert("publication.autocreate.mode", "disabled");
-        config.insert("slot.name", format!("towpath_shadow_{}", shadow::reader_id()));
+        // A name that `synchronous_standby_names` lists would make commits wait for the shadow.
+        let name = format!("towpath_shadow_{}", shadow::reader_id());
+        config.remove("driver.ApplicationName");
+        config.insert("database.ApplicationName", &name);
+        config.insert("slot.name", name);
         config.insert("slot.drop.on.stop", "false");
         config.insert("lsn.flush.mode", "connector");
         Ok(Some(shadowing))

@@ -6,7 +6,9 @@ use towpath_connect::{ConfigMap, ConnectorError, Result};
 use crate::{CommonSettings, auto_backfill};
 
 /// The keys that make a task write to its database, take requests from the running connector, or wait.
-const REMOVED: [&str; 5] = [
+const REMOVED: [&str; 7] = [
+    "database.initial.statements",
+    "driver.initial.statements",
     "heartbeat.action.query",
     "heartbeat.interval.ms",
     "notification.enabled.channels",

@@ -21,7 +21,7 @@ pub(crate) fn differs(question: v1::ShadowQuestion) -> v1::worker_answer::Answer
         state: state.to_owned(),
         notes: vec!["cannot parse `card 4111`".to_owned(); usize::from(state == "DIFFERS")],
         differences: vec![v1::ShadowDifference {
-            field: "value.card".to_owned(),
+            field: "value.balances.4111".to_owned(),
             example: Some(example),
             ..v1::ShadowDifference::default()
         }],
@@ -41,8 +41,8 @@ async fn examples_of_a_shadow_are_shown_only_to_operators_and_audited() {
     let path = format!("{path}?id={}", started.body["id"].as_str().expect(&started.text));
     let [hidden, shown] = [viewer.get(&path).await, operator.get(&path).await];
 
-    assert!(!started.text.contains("4111"), "{}", started.text);
-    assert_eq!(hidden.body["differences"][0]["field"], "value.card");
+    assert_eq!(started.body["differences"][0]["example"], Value::Null);
+    assert_eq!(hidden.body["differences"][0]["field"], "value");
     assert!(!hidden.text.contains("4111"), "{}", hidden.text);
     assert_eq!(shown.body["differences"][0]["example"]["connect"], "card 4111");
     let audit = admin.get("/admin/audit").await.text;

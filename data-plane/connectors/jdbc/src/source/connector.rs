@@ -169,12 +169,16 @@ impl SourceConnector for JdbcSourceConnector {
     }
 
     fn shadowing(&self, config: &ConfigMap) -> Result<Option<Shadowing>> {
-        if Settings::parse(self.flavour, config)?.progress.mode == Mode::Bulk {
+        let settings = Settings::parse(self.flavour, config)?;
+        if settings.progress.mode == Mode::Bulk {
             return Err(ConnectorError::config(
                 "with `mode=bulk`, two instances copy the tables at different times, so their records cannot be matched",
             ));
         }
-        Ok(Some(Shadowing {
+
+        // The user's SQL can lock or consume rows.
+        let only_reads = settings.query.is_none() && settings.query_suffix.trim().is_empty();
+        Ok(only_reads.then(|| Shadowing {
             config: config.clone(),
             resumes: true,
         }))
