@@ -2,7 +2,8 @@
 //! or a member of a sink's consumer group that is not a task of this cluster.
 //!
 //! A unit calls [`acquire`] before each start, and its supervisor polls [`lost`] until the run ends. A check that fails
-//! does not keep a unit from starting, because that would turn a missing ACL or a slow broker into an outage.
+//! does not keep a unit from starting, because that would turn a missing ACL or a slow broker into an outage. A sink
+//! task that starts this way calls [`await_group_check`] before it opens partitions, so that it takes no rival's records.
 
 mod conflict;
 
@@ -30,12 +31,17 @@ const RECHECK: Backoff = Backoff::new(Duration::from_millis(250), INTERVAL).with
 const RETRY_DEADLINE: Duration = Duration::from_secs(2);
 /// How long a unit waits for one check. Only the first read of a large config topic can take this long.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a sink task with partitions waits for the check of its group. The coordinator has just answered, so a check
+/// that still fails after this time may never succeed.
+const GROUP_CHECK_DEADLINE: Duration = Duration::from_secs(30);
 
 /// What a unit knows about its rivals. It outlives the unit's runs, but not a restart that a user requests.
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
     /// Set while the unit may be active.
     claim: watch::Sender<Option<Claim>>,
+    /// Set while a sink task must not open partitions, because every check of its group has failed.
+    awaits_group_check: watch::Sender<bool>,
     /// A std mutex: never held across an await.
     conflict: Mutex<Option<Conflict>>,
 }
@@ -94,10 +100,37 @@ pub(super) async fn acquire(context: &UnitContext, consumer: Option<&ClientOwner
     let Some(sighting) = context.stop.run_until_cancelled(waiting).await else {
         return false;
     };
-    context
-        .ownership
+    let ownership = &context.ownership;
+    ownership
+        .awaits_group_check
+        .send_replace(sighting.must_retry_group);
+    ownership
         .claim
         .send_replace(Some(Claim::new(consumer, &sighting)));
+    true
+}
+
+/// Waits until [`lost`] has found no rival in the group of a sink task that started unchecked. Returns `false` if the run
+/// is stopped first, as it is if there is a rival.
+///
+/// The task cannot wait for this before it joins. While any broker is down, a group that does not exist yet looks the same
+/// as one whose coordinator is down.
+pub(super) async fn await_group_check(context: &UnitContext) -> bool {
+    let is_awaited = &context.ownership.awaits_group_check;
+    if !*is_awaited.borrow() {
+        return true;
+    }
+
+    let mut changes = is_awaited.subscribe();
+    let checked = async { changes.wait_for(|is_awaited| !is_awaited).await.is_ok() };
+    let checked = timeout(GROUP_CHECK_DEADLINE, checked);
+    let Some(result) = context.stop.run_until_cancelled(checked).await else {
+        return false;
+    };
+    if result.is_err() {
+        warn!("cannot check whether the consumer group has members outside this cluster; consuming anyway");
+        is_awaited.send_replace(false);
+    }
     true
 }
 
@@ -168,6 +201,9 @@ async fn watch_for_rival(context: &UnitContext, mut claim: Claim) {
                 "stopping, because the connector is active in two places"
             );
             return;
+        }
+        if !sighting.must_retry_group {
+            context.ownership.awaits_group_check.send_replace(false);
         }
         claim = Claim::new(consumer, &sighting);
     }

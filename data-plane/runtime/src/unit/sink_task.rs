@@ -442,6 +442,9 @@ impl SinkLoop {
                 .environment
                 .check_topic(&partition.topic, TopicAccess::Read)?;
         }
+        if !super::ownership::await_group_check(&self.context).await {
+            return Ok(());
+        }
         let Some(mut offsets) = self.find_start_offsets(partitions).await? else {
             return Ok(());
         };

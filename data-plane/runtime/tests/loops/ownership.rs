@@ -102,14 +102,42 @@ async fn running_sink_ignores_a_consumer_that_joins_later() {
     harness.stop().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn failed_checks_let_a_sink_start_and_are_repeated() {
-    let mut harness = Harness::new("ownership-unchecked");
+/// Starts a sink whose checks fail, and lets it run for a few seconds with a record to consume.
+async fn start_unchecked_sink(name: &'static str) -> Harness {
+    let mut harness = Harness::new(name);
     let kafka = harness.kafka.clone();
+    kafka.append("in", "a");
     kafka.set_foreign_member(Some(Err(ClientError::Retriable("a broker is down".to_owned()))));
     kafka.set_kafka_connect_state(Err(ClientError::Fatal("no ACL".to_owned())));
     harness.start_sink();
     until_state(&harness, UnitState::Running).await;
+    sleep(Duration::from_secs(10)).await;
+    harness
+}
+
+#[tokio::test(start_paused = true)]
+async fn sink_that_started_unchecked_takes_no_record_from_a_rival() {
+    let mut harness = start_unchecked_sink("ownership-unchecked").await;
+    add_foreign_member(&harness);
+    until_conflict(&harness).await;
+    assert_eq!(harness.taken(), "");
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn sink_that_started_unchecked_consumes_once_its_group_is_checked() {
+    let mut harness = start_unchecked_sink("ownership-checked").await;
+    harness.kafka.set_foreign_member(None);
+    sleep(Duration::from_secs(6)).await;
+    assert_eq!(harness.taken(), "a");
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn sink_whose_group_cannot_be_checked_consumes_and_keeps_checking() {
+    let mut harness = start_unchecked_sink("ownership-uncheckable").await;
+    sleep(TEN_MINUTES).await;
+    assert_eq!(harness.taken(), "a");
 
     add_foreign_member(&harness);
     until_conflict(&harness).await;

@@ -8,9 +8,10 @@ use towpath_kafka_api::{ForeignMember, KafkaConnectState};
 
 /// How long Kafka Connect's tasks get to stop and commit: its default graceful timeout plus its offset flush timeout.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
-/// A rival that disappears within this time may have been dead all along. A killed consumer stays in its group for 45
-/// seconds by default. A rival that was seen for longer was alive, and may only be restarting.
-const MAX_EXPIRY: Duration = Duration::from_secs(60);
+/// A rival that disappears within this time may have been dead all along. A killed consumer stays in its group for one
+/// session, 45 seconds by default. If it was waiting in a rebalance, that session begins only when the other killed members
+/// have expired. A rival that was seen for longer was alive, and may only be restarting.
+const MAX_EXPIRY: Duration = Duration::from_secs(120);
 
 /// Evidence that a connector is active outside this cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -214,6 +215,11 @@ mod tests {
             "a killed consumer",
             &[(&consumer, 45), (&inactive, 999)],
             Some(55),
+        );
+        check(
+            "consumers that were killed during a rebalance",
+            &[(&consumer, 90), (&inactive, 999)],
+            Some(100),
         );
         check("a killed worker", &[(&active, 8), (&no_workers, 999)], Some(16));
         check("stopped at once", &[(&active, 0), (&inactive, 999)], Some(10));
