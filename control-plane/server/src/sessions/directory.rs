@@ -237,12 +237,12 @@ impl Directory {
         live.is_some_and(|live| live.process.as_ref().is_some_and(|other| other != process))
     }
 
-    /// Returns the distinct tags with which the connected workers mark their members of consumer groups.
+    /// Returns the distinct tags with which the connected workers mark their members of consumer groups. The empty tag
+    /// of the previous release is included, because it tells the other workers that they do not know every tag.
     pub(super) fn member_tags(&self) -> Vec<String> {
         let entries = self.lock();
         let sessions = entries.workers.values().filter_map(|entry| entry.live.as_ref());
-        let tags = sessions.map(|live| &live.offer.member_tag);
-        let tags: BTreeSet<_> = tags.filter(|tag| !tag.is_empty()).collect();
+        let tags: BTreeSet<_> = sessions.map(|live| &live.offer.member_tag).collect();
         tags.into_iter().cloned().collect()
     }
 

@@ -27,6 +27,8 @@ const MAX_LEN: usize = 249;
 const OF_CLUSTER: [&str; 2] = ["group.id", "control.plane.endpoints"];
 /// Settings that distinguish standalone processes on the same host.
 const OF_PROCESS: [&str; 2] = ["offset.storage.file.filename", "listeners"];
+/// The length of a worker's tag.
+const TAG_LEN: usize = 8;
 /// The length of the random tag of [`Lost::ToAnother`].
 const RANDOM_TAG_LEN: usize = 16;
 /// The lengths of the parts of a UUID, with which a broker ends a member ID.
@@ -50,10 +52,17 @@ pub(crate) enum OnClose {
 pub(crate) struct InstanceIds {
     /// The suffix of every instance id in this cluster.
     cluster: String,
-    /// The tags of this cluster's workers. They differ while `control.plane.endpoints` is being changed.
-    tags: Mutex<HashSet<String>>,
+    /// The tags of this cluster's workers. They differ if the workers' `control.plane.endpoints` do.
+    tags: Mutex<Tags>,
     /// Which instance ids were fenced, and when.
     lost: Mutex<HashMap<String, Lost>>,
+}
+
+#[derive(Debug, Default)]
+struct Tags {
+    known: HashSet<String>,
+    /// Whether some worker's tag is unknown, because that worker or the leader has the previous release.
+    is_incomplete: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -86,11 +95,13 @@ impl InstanceIds {
         &self.cluster
     }
 
-    pub(crate) fn add_tags(&self, tags: Vec<String>) {
-        self.tags
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .extend(tags);
+    /// Takes the tags of the connected workers. A worker of the previous release has an empty tag, and a leader of that
+    /// release sends an empty list.
+    pub(crate) fn add_tags(&self, connected: Vec<String>) {
+        let mut tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner);
+        tags.is_incomplete = connected.is_empty() || connected.iter().any(String::is_empty);
+        tags.known
+            .extend(connected.into_iter().filter(|tag| !tag.is_empty()));
     }
 
     /// Whether a member is certainly not a task of this cluster. `settings` are those of the task's consumer, without
@@ -112,7 +123,8 @@ impl InstanceIds {
         let tag = name.rsplit('-').next().unwrap_or_default();
         let is_random = tag.len() == RANDOM_TAG_LEN && is_hex(tag);
         let tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner);
-        tag != self.cluster && !tags.contains(tag) && !is_random
+        let may_be_unreported = tags.is_incomplete && tag.len() == TAG_LEN && is_hex(tag);
+        tag != self.cluster && !tags.known.contains(tag) && !is_random && !may_be_unreported
     }
 
     /// Sets the task's `group.instance.id` in `settings`, unless the user has set one.
@@ -187,7 +199,7 @@ fn cluster(worker: &ConfigMap, host: &str) -> String {
         hash.update(host.trim());
     }
 
-    hex::encode(&hash.finalize()[..4])
+    hex::encode(&hash.finalize()[..TAG_LEN / 2])
 }
 
 /// Builds the instance id. It includes the connector name and cluster suffix, because connectors can share a group.
@@ -319,6 +331,35 @@ mod tests {
             assert_eq!(is_foreign(&name, &configured), with_configured_id, "{what}");
         }
         assert_eq!(without_uuid("0x7f3a4c001b20"), None);
+    }
+
+    #[test]
+    fn unknown_tag_is_foreign_only_once_every_worker_has_reported_its_own() {
+        let ours = instance_ids(&[("group.id", "a")]);
+        let other = instance_ids(&[("group.id", "a"), ("control.plane.endpoints", "x:1")]);
+        let is_foreign = |name: &str| {
+            let member = GroupMember {
+                id: format!("{name}-0b5e7a52-9c1d-4e0f-8a33-5d2f6c7e9b10"),
+                client_id: "client".to_owned(),
+                host: String::new(),
+            };
+            ours.is_foreign(&member, &Settings::default())
+        };
+
+        let own = || ours.tag().to_owned();
+        for (what, tags, expected) in [
+            ("a leader of the previous release", vec![], false),
+            (
+                "a worker of the previous release",
+                vec![String::new(), own()],
+                false,
+            ),
+            ("a complete upgrade", vec![own()], true),
+        ] {
+            ours.add_tags(tags);
+            assert_eq!(is_foreign(&name_in(&other).0), expected, "{what}");
+            assert!(is_foreign("client") && is_foreign("app-1"), "{what}");
+        }
     }
 
     #[test]

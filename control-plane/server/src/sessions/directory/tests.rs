@@ -181,6 +181,17 @@ async fn new_leader_gives_every_worker_one_lease_to_register() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn member_tags_show_a_worker_without_a_tag_while_it_is_connected() {
+    let directory = leading();
+    let untagged = session("w", "s");
+    directory.open(&untagged);
+    assert_eq!(directory.member_tags(), [""]);
+
+    directory.close(&untagged);
+    assert_eq!(directory.member_tags(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn newer_session_replaces_the_older_and_survives_its_close() {
     let directory = leading();
     let older = session("w", "s1");
