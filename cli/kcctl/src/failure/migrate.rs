@@ -45,6 +45,10 @@ pub(crate) enum MigrateError {
     Unhealthy { side: Side, reason: String },
     #[error("it is {0} in Kafka Connect, so there is nothing to compare")]
     NothingToShadow(String),
+    #[error(
+        "`--set {key}` would have no effect, because the connector has no `{converter}`, and so uses the workers'"
+    )]
+    InheritedConverter { key: String, converter: &'static str },
     #[error("{}", match .0 { 0 => "Kafka Connect has no connectors".to_owned(), count => format!("{count} connector(s) have no verdict") })]
     NoVerdict(usize),
 }
@@ -75,7 +79,10 @@ impl MigrateError {
             }
             Self::Hidden(_) => "use a login that may edit the connector",
             Self::Unfit(_) => "correct this, and check again with `kcctl migrate plan`",
-            Self::NothingToShadow(_) => "resume it there, or name only the other connectors",
+            Self::NothingToShadow(_) => "resume or restart it there, or name only the other connectors",
+            Self::InheritedConverter { .. } => {
+                "set the key on Towpath's workers, or also `--set` the converter's class and its other keys"
+            }
             Self::NoVerdict(0) => "check `--connect`",
             Self::NoVerdict(_) => "see the reasons above, and repeat the command for those connectors",
             Self::Unhealthy { .. } => {

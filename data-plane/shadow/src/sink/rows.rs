@@ -5,6 +5,7 @@
 //! the topics then had no newer record with that key.
 
 mod targets;
+mod unwritten;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,6 +30,8 @@ const MAX_TRACKED_BYTES: usize = 32 << 20;
 const CONVERTED_BYTES_PER_BYTE: usize = 3;
 /// The most records that are mapped to rows, or fetched, at once.
 const BATCH_RECORDS: usize = 1_000;
+/// In how many comparisons in a row a busy row must have the same mismatch to prevent the verdict "same".
+const LASTING_COMPARISONS: u32 = 3;
 
 /// The offsets that the two runtimes have committed.
 pub(super) struct Progress<'a> {
@@ -49,6 +52,10 @@ pub(super) struct Rows<'a> {
     positions: TopicPartitionOffsets,
     tables: BTreeMap<Arc<str>, Counts>,
     left_out: u64,
+    /// The records for which Towpath writes nothing, so that they have no row to compare.
+    dropped: u64,
+    /// Why the rows that were not compared make the verdict uncertain.
+    doubt: Option<String>,
     differences: Differences,
 }
 
@@ -56,8 +63,36 @@ struct Tracked {
     record: SinkRecord,
     bytes: usize,
     checks: u32,
+    streak: Streak,
     /// The differences of a suspect, and the ends of the topics after its rows were read.
     suspicion: Option<(Vec<Mismatch>, Arc<TopicPartitionOffsets>)>,
+}
+
+/// The mismatches that a row has had in every comparison so far, whichever record was its newest.
+#[derive(Default)]
+struct Streak {
+    comparisons: u32,
+    mismatches: Vec<Mismatch>,
+}
+
+impl Streak {
+    fn add(&mut self, mismatches: &[Mismatch]) {
+        self.mismatches.retain(|known| mismatches.contains(known));
+        if self.mismatches.is_empty() {
+            self.comparisons = 0;
+            self.mismatches = mismatches.to_vec();
+        }
+        self.comparisons += 1;
+    }
+
+    /// Returns a field that lag does not explain, because both of its values have stayed the same.
+    fn lasting_field(&self) -> Option<&str> {
+        let mismatch = self
+            .mismatches
+            .first()
+            .filter(|_| self.comparisons >= LASTING_COMPARISONS)?;
+        Some(&mismatch.field)
+    }
 }
 
 #[derive(Default)]
@@ -101,6 +136,8 @@ impl<'a> Rows<'a> {
             positions: TopicPartitionOffsets::new(),
             tables: BTreeMap::new(),
             left_out: 0,
+            dropped: 0,
+            doubt: None,
             differences: Differences::new(&plan.ignored),
         }))
     }
@@ -108,7 +145,7 @@ impl<'a> Rows<'a> {
     /// Tracks the records that were read up to `positions`. Unless `is_collecting`, they only outdate tracked ones.
     ///
     /// # Errors
-    /// If a record would be written to a scratch table that already has rows. The task must not get the records then.
+    /// If a record would be written to a scratch table that could be production's. The task must not get the records then.
     pub(super) fn track(
         &mut self,
         consumed: &[ConsumedRecord],
@@ -128,7 +165,8 @@ impl<'a> Rows<'a> {
                     continue;
                 }
                 match self.caller.convert(&mut self.pipeline, record) {
-                    Ok(converted) => records.extend(converted),
+                    Ok(Some(converted)) => records.push(converted),
+                    Ok(None) => self.dropped += 1,
                     // The task meets the same error, and reports it.
                     Err(error) if error.kind() == ErrorKind::Data => {}
                     Err(error) => return Err(error),
@@ -136,7 +174,7 @@ impl<'a> Rows<'a> {
                 sizes.resize(records.len(), size_of_record(record) * CONVERTED_BYTES_PER_BYTE);
             }
 
-            self.targets.require_empty_scratch(&records)?;
+            self.targets.require_own_scratch(&records)?;
             let changes = self.targets.changes(&records)?;
             for ((record, bytes), change) in records.into_iter().zip(sizes).zip(changes) {
                 self.track_change(record, bytes, change, is_collecting);
@@ -166,11 +204,20 @@ impl<'a> Rows<'a> {
                 self.bytes -= truncated.map(|(_, tracked)| tracked.bytes).sum::<usize>();
                 return;
             }
-            TargetChange::Nothing => return,
+            // A tombstone after a delete event is no loss.
+            TargetChange::Nothing => return self.dropped += u64::from(!record.record.value.is_null()),
         };
 
-        let was_tracked = self.take(&id).is_some();
+        let streak = self.take(&id).map(|tracked| tracked.streak);
+        let was_tracked = streak.is_some();
         if !is_collecting {
+            if let Some(field) = streak.as_ref().and_then(Streak::lasting_field) {
+                self.doubt = Some(format!(
+                    "`{field}` differed whenever one row of `{}` was read, but that row changes too often to be sure; \
+                     run the shadow at a quieter time",
+                    id.0
+                ));
+            }
             self.tables.entry(id.0).or_default().restless += u64::from(was_tracked);
         } else if was_tracked || self.bytes < MAX_TRACKED_BYTES {
             self.bytes += bytes;
@@ -178,6 +225,7 @@ impl<'a> Rows<'a> {
                 record,
                 bytes,
                 checks: 0,
+                streak: streak.unwrap_or_default(),
                 suspicion: None,
             };
             self.tracked.insert(id, tracked);
@@ -233,11 +281,11 @@ impl<'a> Rows<'a> {
 
         let ends = Arc::new(ends()?);
         for (id, mismatches) in suspects {
-            if let Some(tracked) = self
-                .tracked
-                .get_mut(id)
-                .filter(|tracked| tracked.is_before(progress.connect))
-            {
+            let Some(tracked) = self.tracked.get_mut(id) else {
+                continue;
+            };
+            tracked.streak.add(&mismatches);
+            if tracked.is_before(progress.connect) {
                 tracked.suspicion = Some((mismatches, Arc::clone(&ends)));
             }
         }
@@ -288,7 +336,10 @@ impl<'a> Rows<'a> {
                 "no row of `{table}` was equal, and each changed again before Kafka Connect had committed it; run the \
                  shadow at a quieter time"
             )),
-            None => Evidence::Complete,
+            None => self
+                .doubt
+                .clone()
+                .map_or(Evidence::Complete, Evidence::Incomplete),
         }
     }
 
@@ -297,11 +348,11 @@ impl<'a> Rows<'a> {
         let mut differences = self.differences.clone();
         for (table, mismatches) in self.targets.definitions() {
             let origin = Origin {
-                place: table,
+                place: &table,
                 position: None,
                 key: None,
             };
-            differences.add(&origin, mismatches.clone());
+            differences.add(&origin, mismatches);
         }
         differences
     }
@@ -310,6 +361,10 @@ impl<'a> Rows<'a> {
         let restless: u64 = self.tables.values().map(|counts| counts.restless).sum();
         let counts = [
             (restless, "rows changed again before they could be compared"),
+            (
+                self.dropped,
+                "records were not compared, because Towpath drops them; check that Kafka Connect does too",
+            ),
             (
                 self.left_out,
                 "records were not compared, because too many rows were waiting",
@@ -321,5 +376,31 @@ impl<'a> Rows<'a> {
             .map(|(count, what)| format!("{count} {what}"))
             .chain(others)
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_mismatch_with_unchanged_values_outlasts_lag() {
+        let mismatch = |field, connect: u32, towpath: u32| {
+            Mismatch::new(field, Some(connect.into()), Some(towpath.into()))
+        };
+        let [mut lagging, mut wrong] = [(); 2].map(|()| Streak::default());
+
+        for count in 0..5 {
+            lagging.add(&[mismatch("row.count", count, count + 1)]);
+            wrong.add(&[
+                mismatch("row.count", count, count + 1),
+                mismatch("row.price", 1, 2),
+            ]);
+        }
+
+        assert_eq!(
+            [lagging.lasting_field(), wrong.lasting_field()],
+            [None, Some("row.price")]
+        );
     }
 }

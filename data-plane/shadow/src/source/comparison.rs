@@ -12,6 +12,9 @@ use crate::report::Mean;
 
 /// The members of a schema that hold the schemas of an array or a map.
 const NESTED_SCHEMAS: [&str; 3] = ["items", "keys", "values"];
+/// The most significant digits that Java prints for a `float` and for a `double`.
+const MAX_FLOAT_DIGITS: usize = 9;
+const MAX_DOUBLE_DIGITS: usize = 18;
 
 pub(super) struct Comparison {
     pub(super) differences: Differences,
@@ -121,12 +124,18 @@ fn compare_parts(name: &str, connect: &Part, towpath: &Part, found: &mut Vec<Mis
     }
     let count = found.len();
 
+    let mut has_other_digits = false;
     visit_differences(
         name,
         Some(&connect.payload),
         Some(&towpath.payload),
         &mut |path, connect, towpath| {
-            found.push(Mismatch::new(path, connect.cloned(), towpath.cloned()));
+            // A key's digits matter, because they select its partition.
+            if name == "value" && is_same_float(connect, towpath) {
+                has_other_digits = true;
+            } else {
+                found.push(Mismatch::new(path, connect.cloned(), towpath.cloned()));
+            }
         },
     );
 
@@ -158,7 +167,7 @@ fn compare_parts(name: &str, connect: &Part, towpath: &Part, found: &mut Vec<Mis
     }
 
     // Equal content in other bytes still matters, because compaction and partitioning use a key's bytes.
-    if found.len() == count && !connect.is_partial && !towpath.is_partial {
+    if found.len() == count && !has_other_digits && !connect.is_partial && !towpath.is_partial {
         let text = |part: &Part| Some(text_of(part.bytes.as_ref()?).into());
         found.push(Mismatch::new(
             format!("{name}_bytes"),
@@ -168,12 +177,40 @@ fn compare_parts(name: &str, connect: &Part, towpath: &Part, found: &mut Vec<Mis
     }
 }
 
+/// Whether Towpath has the shortest text of Kafka Connect's `float` or `double`. Before Java 19, some numbers with an
+/// exponent are printed with more digits than they need.
+fn is_same_float(connect: Option<&Json>, towpath: Option<&Json>) -> bool {
+    let (Some(Json::Number(connect)), Some(Json::Number(towpath))) = (connect, towpath) else {
+        return false;
+    };
+    let [connect, towpath] = [connect, towpath].map(ToString::to_string);
+    let digits = |text: &str| {
+        let (mantissa, _) = text.split_once(['e', 'E'])?;
+        Some(mantissa.bytes().filter(u8::is_ascii_digit).count())
+    };
+    let Some(digits) = digits(&connect)
+        .zip(digits(&towpath))
+        .map(|(one, other)| one.max(other))
+    else {
+        return false;
+    };
+
+    let double = |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite());
+    let is_towpaths = |text: &str| double(text).is_some_and(|number| double(&towpath) == Some(number));
+    let is_float = || {
+        connect
+            .parse::<f32>()
+            .is_ok_and(|float| is_towpaths(&format!("{float:e}")))
+    };
+    (digits <= MAX_DOUBLE_DIGITS && is_towpaths(&connect)) || (digits <= MAX_FLOAT_DIGITS && is_float())
+}
+
 /// Calls `visit` with the path and both values of each innermost field that differs.
 pub(super) fn visit_differences(
     path: &str,
     connect: Option<&Json>,
     towpath: Option<&Json>,
-    visit: &mut dyn FnMut(&str, Option<&Json>, Option<&Json>),
+    visit: &mut impl FnMut(&str, Option<&Json>, Option<&Json>),
 ) {
     match (connect, towpath) {
         _ if connect == towpath => {}

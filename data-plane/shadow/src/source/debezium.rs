@@ -1,7 +1,7 @@
 //! What the comparison knows about Debezium's records: which ones a shadow does not send, which fields differ between
 //! any two runs, and which ones identify a change.
 
-use serde_json::Value as Json;
+use serde_json::{Map, Value as Json};
 use towpath_connect::{ConfigMap, RawHeader};
 
 /// The time at which a change was processed, in an envelope.
@@ -10,6 +10,8 @@ const PROCESSING_TIMES: [&str; 3] = ["ts_ms", "ts_us", "ts_ns"];
 const SLOT_FIELDS: [&str; 2] = ["sequence", "xmin"];
 /// The fields of `source` that give the position in PostgreSQL's log or in a binlog.
 const POSITION_FIELDS: [&str; 4] = ["lsn", "file", "pos", "row"];
+/// The prefix of the fields of `source` among the attributes of a CloudEvent.
+const CLOUD_EVENT_PREFIX: &str = "iodebezium";
 const RUN_HEADER: &str = "__debezium.context.runId";
 const PREFIX_HEADER: &str = "__debezium.context.connectorLogicalName";
 
@@ -75,7 +77,8 @@ impl Debezium {
 
         let marker = value["source"]["snapshot"]
             .as_str()
-            .filter(|_| is_envelope(value));
+            .filter(|_| is_envelope(value))
+            .or_else(|| value["iodebeziumsnapshot"].as_str());
         let is_read = |prefix: &String| !prefix.is_empty() && value[format!("{prefix}op")] == "r";
         let is_snapshot =
             marker.is_some_and(|marker| marker != "false") || self.added_prefixes.iter().any(is_read);
@@ -99,6 +102,10 @@ impl Debezium {
     /// Removes the fields that differ between any two runs. Returns whether there were any.
     pub(super) fn remove_volatile(&self, value: &mut Json) -> bool {
         let Json::Object(fields) = value else { return false };
+        if fields.contains_key("specversion") && fields.contains_key("iodebeziumconnector") {
+            remove_slot_attributes(fields);
+            return true;
+        }
         let count = fields.len();
 
         // An envelope may have been flattened. A row can have a column `ts_ms`, but hardly with these.
@@ -114,6 +121,19 @@ impl Debezium {
             source.retain(|name, _| !SLOT_FIELDS.contains(&name.as_str()));
         }
         is_event || fields.len() < count
+    }
+}
+
+/// Removes [`SLOT_FIELDS`] from a CloudEvent, whose ID ends with the sequence.
+fn remove_slot_attributes(event: &mut Map<String, Json>) {
+    event.retain(|name, _| {
+        let field = name.strip_prefix(CLOUD_EVENT_PREFIX);
+        field.is_none_or(|field| !SLOT_FIELDS.contains(&field))
+    });
+    if let Some(Json::String(id)) = event.get_mut("id")
+        && let Some(start) = id.find(";sequence:")
+    {
+        id.truncate(start);
     }
 }
 

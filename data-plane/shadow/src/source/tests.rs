@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use super::comparison::Comparison;
 use super::debezium::{Debezium, Exemption};
 use super::documents::{Document, Part};
-use super::matching::{Matcher, Side};
+use super::matching::{Matcher, Outcome, Side};
 use crate::defaults::SaferDefaults;
 
 const LAG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ fn schema(total: &str) -> Json {
 }
 
 fn record(shape: Shape, index: usize) -> Document {
-    let is_repeated = index % 3 == 0;
+    let is_repeated = index.is_multiple_of(3);
     let (key, value) = match shape {
         Shape::Events => (
             json!(index % 7),
@@ -279,19 +279,19 @@ fn each_part_of_a_record_is_compared() {
     type Edit = fn(&mut Document);
     let edits: [(&str, Edit); 9] = [
         ("value.note", |record| {
-            *record = edited(record, |json| json["payload"]["note"] = json!("b"))
+            *record = edited(record, |json| json["payload"]["note"] = json!("b"));
         }),
         ("value.added", |record| {
-            *record = edited(record, |json| json["payload"]["added"] = json!(1))
+            *record = edited(record, |json| json["payload"]["added"] = json!(1));
         }),
         ("value_schema.total", |record| {
-            *record = edited(record, |json| json["schema"] = schema("int64"))
+            *record = edited(record, |json| json["schema"] = schema("int64"));
         }),
         ("value_bytes", |record| record.value.bytes = Some("other".into())),
         ("key", |record| record.key = part(&json!("other"))),
         ("header.id", |record| record.headers[0].1 = None),
         ("header.trace", |record| {
-            record.headers.push(("trace".into(), None))
+            record.headers.push(("trace".into(), None));
         }),
         ("partition", |record| record.partition = Some(1)),
         ("topic", |record| record.topic = "other".into()),
@@ -304,6 +304,43 @@ fn each_part_of_a_record_is_compared() {
                 "{shape:?}"
             );
         }
+    }
+}
+
+#[test]
+fn surplus_digits_of_java_17_are_no_difference_except_in_keys() {
+    let fields = |connect: &str, towpath: &str, is_key: bool| {
+        let [connect, towpath] = [connect, towpath].map(|number| {
+            let mut parts = [
+                Part::default(),
+                Part::from_json(&number.to_owned().into()).unwrap(),
+            ];
+            parts.rotate_left(usize::from(is_key));
+            let [key, value] = parts;
+            Document::new("orders".into(), key, value)
+        });
+        let mut comparison = Comparison::new(&[]);
+        let pair = Outcome::Pair {
+            connect,
+            towpath,
+            swapped_with: None,
+        };
+        comparison.add(pair, |_| None);
+        comparison.differences.to_wire(&SaferDefaults::default()).len()
+    };
+
+    for (connect, towpath, in_value) in [
+        ("3.3333333333333331E17", "3.333333333333333E17", 0),
+        ("1.9999999999999998E23", "2.0E23", 0),
+        ("3.33333344E8", "3.3333334E8", 0),
+        ("1.23456789E8", "1.23456791E8", 1),
+        ("3.3333333333333331E17", "3.3333334E17", 1),
+        ("9007199254740993", "9007199254740992", 1),
+        ("0.10000000000000001", "0.1", 1),
+        ("1.00000000000000000001E-7", "1.0E-7", 1),
+    ] {
+        assert_eq!(fields(connect, towpath, false), in_value, "{connect}");
+        assert_eq!(fields(connect, towpath, true), 1, "{connect}");
     }
 }
 
@@ -379,6 +416,10 @@ fn processing_times_are_removed_but_columns_of_that_name_are_not() {
             json!({"__ts_ms": 1, "cdc_ts_ms": 2, "__source_ts_ms": 3}),
             json!({"__source_ts_ms": 3}),
         ),
+        (
+            json!({"specversion": "1.0", "iodebeziumconnector": "postgresql", "iodebeziumsequence": "[]", "id": "lsn:7;sequence:[]"}),
+            json!({"specversion": "1.0", "iodebeziumconnector": "postgresql", "id": "lsn:7"}),
+        ),
     ] {
         debezium(&[("transforms.unwrap.add.fields.prefix", "cdc_")]).remove_volatile(&mut value);
         assert_eq!(value, expected);
@@ -397,6 +438,12 @@ fn records_that_a_shadow_does_not_send_are_exempt() {
             Some(Exemption::OtherConnector),
         ),
         (json!(1), json!({"id": 1, "__op": "r"}), Some(Exemption::Snapshot)),
+        (
+            json!(1),
+            json!({"iodebeziumsnapshot": "true"}),
+            Some(Exemption::Snapshot),
+        ),
+        (json!(1), json!({"iodebeziumsnapshot": "false"}), None),
         (
             json!({"serverName": "shop"}),
             json!({"ts_ms": 1}),

@@ -4,6 +4,7 @@
 mod report;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -23,6 +24,7 @@ use crate::output::{self, Format};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often progress is printed without a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
+const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -31,9 +33,7 @@ Examples:
   kcctl migrate shadow orders-sink --connect prod --scratch connection.url=jdbc:postgresql://db/scratch
           Let a sink write to another database, and compare its tables with production's
   kcctl migrate shadow orders --connect prod --ignore value.loaded_at -o json
-          Leave out a field that differs between any two runs
-
-Exit codes: 0 if every connector is the same or readable, 1 if one differs, and otherwise 2.";
+          Leave out a field that differs between any two runs";
 
 #[derive(Debug, Args)]
 pub(crate) struct ShadowArgs {
@@ -161,15 +161,25 @@ impl Shadows<'_> {
         }
 
         self.check_new_topics(&mut shadow).await;
+        if let Ok(Some(state)) = self.idle_state(&shadow.connector).await {
+            blame_connect(&mut shadow, &state);
+        }
         publish(&shadow);
         Ok(())
+    }
+
+    /// Returns the state of the connector or of one of its tasks in Kafka Connect, unless all are running.
+    async fn idle_state(&self, name: &str) -> Result<Option<String>, CommandError> {
+        let status = self.sides.connect.cluster.status(name).await?;
+        let tasks = status.tasks.into_iter().map(|task| task.status.state);
+        let mut states = std::iter::once(status.connector.state).chain(tasks);
+        Ok(states.find(|state| state != "RUNNING"))
     }
 
     async fn request(&self, name: &str) -> Result<v1::StartShadowRequest, CommandError> {
         let args = self.args;
         let connect = &self.sides.connect.cluster;
-        let state = connect.status(name).await?.connector.state;
-        if state != "RUNNING" {
+        if let Some(state) = self.idle_state(name).await? {
             return Err(MigrateError::NothingToShadow(state).into());
         }
 
@@ -193,6 +203,9 @@ impl Shadows<'_> {
             allow_unknown_plugins: args.allow_unknown_plugins,
             ..v1::StartShadowRequest::default()
         };
+        if let Some((key, converter)) = ineffective_key(&args.set, &request.config) {
+            return Err(MigrateError::InheritedConverter { key, converter }.into());
+        }
 
         if connector.kind == "sink" {
             request.scratch = args.scratch.iter().cloned().collect();
@@ -243,6 +256,84 @@ impl Shadows<'_> {
             }
             let progress = report::progress(&shadows, began.elapsed());
             self.sides.towpath.printer.state(progress, is_due);
+        }
+    }
+}
+
+/// Returns a key of `--set` and its converter, if the connector takes that converter and its keys from the worker.
+fn ineffective_key(
+    set: &[(String, String)],
+    config: &BTreeMap<String, String>,
+) -> Option<(String, &'static str)> {
+    let mut inherited = CONVERTERS
+        .into_iter()
+        .filter(|converter| !config.contains_key(*converter));
+    inherited.find_map(|converter| {
+        let prefix = format!("{converter}.");
+        let (key, _) = set.iter().find(|(key, _)| key.starts_with(&prefix))?;
+        Some((key.clone(), converter))
+    })
+}
+
+/// Withdraws the findings that only show that the connector has stopped running in Kafka Connect.
+fn blame_connect(shadow: &mut v1::Shadow, state: &str) {
+    if ![report::DIFFERS, report::NOT_ENOUGH_RECORDS].contains(&shadow.state.as_str()) {
+        return;
+    }
+
+    let cause = format!("it has become {state} in Kafka Connect");
+    // A sink's row is extra only if Kafka Connect has committed its record.
+    let is_source = !shadow.compares_rows;
+    shadow
+        .differences
+        .retain(|difference| !(is_source && difference.field == "extra"));
+    if shadow.differences.is_empty() {
+        shadow.state = report::NOT_ENOUGH_RECORDS.to_owned();
+        shadow.reason = Some(format!("{cause}; resume or restart it there"));
+        shadow.notes.clear();
+    } else {
+        shadow
+            .notes
+            .push(format!("{cause}, so its later records were not compared"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_of_a_converter_is_ineffective_unless_the_connector_names_the_class() {
+        let key = "value.converter.replace.null.with.default";
+        let set = [(key.to_owned(), "true".to_owned())];
+        let config = |converter: &str| BTreeMap::from([(converter.to_owned(), "JsonConverter".to_owned())]);
+
+        assert_eq!(
+            ineffective_key(&set, &config("key.converter")),
+            Some((key.to_owned(), "value.converter"))
+        );
+        assert_eq!(ineffective_key(&set, &config("value.converter")), None);
+    }
+
+    #[test]
+    fn records_that_a_paused_source_has_not_sent_are_not_extra() {
+        for (fields, state, left) in [
+            (&["extra"][..], report::NOT_ENOUGH_RECORDS, 0),
+            (&["extra", "value.total"], report::DIFFERS, 1),
+        ] {
+            let difference = |field: &&str| v1::ShadowDifference {
+                field: (*field).to_owned(),
+                ..v1::ShadowDifference::default()
+            };
+            let mut shadow = v1::Shadow {
+                state: report::DIFFERS.to_owned(),
+                differences: fields.iter().map(difference).collect(),
+                ..v1::Shadow::default()
+            };
+
+            blame_connect(&mut shadow, "PAUSED");
+
+            assert_eq!((shadow.state.as_str(), shadow.differences.len()), (state, left));
         }
     }
 }

@@ -2,22 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use foldhash::{HashMap, HashSet};
 use serde_json::Value as Json;
 use towpath_connect::data::java_text;
-use towpath_connect::error::Chain;
 use towpath_connect::verify::{RowKey, TargetChange, TargetReader, TargetRow};
 use towpath_connect::{ConfigMap, ConnectorError, ErrorKind, Result, SinkRecord, Value};
 use towpath_plugin_catalog::NewSink;
 use towpath_runtime::blocking::Caller;
 use towpath_verify::Digester;
 
+use super::unwritten::Unwritten;
 use crate::differences::Mismatch;
 use crate::plan::{Plan, SinkPlan};
 
 /// After this many failed reads in a row, the shadow fails. A single one is normal while a sink alters a table.
 const MAX_FAILED_READS: u32 = 5;
+/// The most notes about columns. The fields of documents can be any number.
+const MAX_NOTES: usize = 50;
+/// How often an empty table of production is read again.
+const ROWS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Targets<'a> {
     production: Target<'a>,
@@ -26,8 +31,10 @@ pub(super) struct Targets<'a> {
     own_tables: HashSet<Arc<str>>,
     /// The latest differences in the definition of each of production's tables.
     definitions: BTreeMap<Arc<str>, Vec<Mismatch>>,
+    unwritten: Unwritten,
     omitted: BTreeSet<String>,
     failed_reads: u32,
+    lag_timeout: Duration,
 }
 
 struct Target<'a> {
@@ -67,6 +74,18 @@ impl<'a> Target<'a> {
             return Ok(Vec::new());
         }
         self.caller.wait(self.name, self.reader.changes(records))
+    }
+
+    /// Whether the table to which a record belongs has any row.
+    fn has_rows(&mut self, record: &SinkRecord) -> Result<bool> {
+        let changes = self.changes(std::slice::from_ref(record))?;
+        let Some(table) = changes.first().and_then(table_of) else {
+            return Ok(false);
+        };
+        let rows = self.caller.wait(self.name, self.reader.scan(table))?;
+        // End the scan, so that it holds no transaction open.
+        self.reopen()?;
+        Ok(!rows.is_empty())
     }
 
     /// Returns the row that the target now has for each change.
@@ -116,8 +135,16 @@ impl<'a> Targets<'a> {
             (Ok(None), _) => return Ok(Err(NO_READER.to_owned())),
             (Ok(Some(production)), scratch) => (production, scratch.transpose()?.flatten()),
             // The sink's settings rule out a comparison, as when it appends a row for each record.
-            (Err(error), None | Some(Err(_))) if error.kind() == ErrorKind::Config => {
-                return Ok(Err(Chain(&error).to_string()));
+            (Err(error), None) if error.kind() == ErrorKind::Config => {
+                // Omit the advice, because it would change what the sink writes.
+                let reason = error.message().split("; ").next().unwrap_or_default();
+                return Ok(Err(reason.to_owned()));
+            }
+            (Err(error), Some(_)) if error.kind() == ErrorKind::Config => {
+                return Err(ConnectorError::config(
+                    "the shadow cannot read this sink's tables, and so cannot tell the scratch target from \
+                     production's; omit `--scratch`",
+                ));
             }
             (Err(error), _) => return Err(error),
         };
@@ -127,8 +154,10 @@ impl<'a> Targets<'a> {
             scratch,
             own_tables: HashSet::default(),
             definitions: BTreeMap::new(),
+            unwritten: Unwritten::default(),
             omitted: BTreeSet::new(),
             failed_reads: 0,
+            lag_timeout: plan.lag_timeout,
         }))
     }
 
@@ -141,33 +170,34 @@ impl<'a> Targets<'a> {
         self.production.changes(records)
     }
 
-    /// Fails if a record belongs in a scratch table that has rows from elsewhere. It could be production's table under
-    /// another address.
-    pub(super) fn require_empty_scratch(&mut self, records: &[SinkRecord]) -> Result<()> {
+    /// Proves that the records' scratch tables are not production's under another address or name: production's table
+    /// has rows, and afterwards the scratch table has none.
+    pub(super) fn require_own_scratch(&mut self, records: &[SinkRecord]) -> Result<()> {
         let Some(scratch) = &mut self.scratch else {
             return Ok(());
         };
-        for change in scratch.changes(records)? {
-            let (TargetChange::Write(table, _)
-            | TargetChange::Delete(table, _)
-            | TargetChange::Truncate(table)) = change
-            else {
+        for (record, change) in records.iter().zip(scratch.changes(records)?) {
+            let Some(table) = table_of(&change).filter(|table| !self.own_tables.contains(*table)) else {
                 continue;
             };
-            if self.own_tables.contains(&table) {
-                continue;
+
+            let began = Instant::now();
+            while !self.production.has_rows(record)? {
+                if began.elapsed() >= self.lag_timeout {
+                    return Err(ConnectorError::config(format!(
+                        "nothing was written to `{table}` in the scratch target, because production's table has no \
+                         rows and could be the same one; omit `--scratch`, or wait until Kafka Connect has written some"
+                    )));
+                }
+                scratch.caller.pause(ROWS_INTERVAL)?;
             }
-            if !scratch
-                .caller
-                .wait(scratch.name, scratch.reader.scan(&table))?
-                .is_empty()
-            {
+            if scratch.has_rows(record)? {
                 return Err(ConnectorError::config(format!(
                     "`{table}` in the scratch target already has rows, so nothing was written to it; check that it is \
                      not production's, and then drop or empty it"
                 )));
             }
-            self.own_tables.insert(table);
+            self.own_tables.insert(Arc::clone(table));
         }
         Ok(())
     }
@@ -216,10 +246,32 @@ impl<'a> Targets<'a> {
         };
 
         for (table, _) in changes.iter().filter_map(row_of).collect::<BTreeMap<_, _>>() {
-            let columns = self.production.reader.omitted_columns(table).into_iter();
+            let reader = &self.production.reader;
+            let columns = reader.omitted_columns(table);
+            let written = changes.iter().filter_map(|change| match change {
+                TargetChange::Write(own, row) if own == table => Some(&row.cells),
+                _ => None,
+            });
+            let mut written = written.flatten().map(|(name, _)| &**name).peekable();
+            if written.peek().is_some() {
+                let written = written.chain(columns.iter().map(|(name, _)| name.as_str()));
+                self.unwritten.update(table, reader.definition(table), written);
+            }
+
+            let columns = columns.into_iter();
             self.omitted.extend(
                 columns.map(|(column, reason)| format!("`{table}.{column}` was not compared: {reason}")),
             );
+        }
+
+        for (change, stored) in changes.iter().zip(&in_connect) {
+            if let (TargetChange::Write(table, written), Some(stored)) = (change, stored) {
+                let note = |column| format!("`{table}.{column}` was not compared: Towpath does not write it");
+                self.omitted.extend(unwritten_columns(written, stored).map(note));
+            }
+        }
+        while self.omitted.len() > MAX_NOTES {
+            self.omitted.pop_last();
         }
 
         let rows = changes.iter().zip(in_connect).zip(in_towpath);
@@ -228,16 +280,29 @@ impl<'a> Targets<'a> {
             .collect())
     }
 
-    pub(super) fn definitions(&self) -> &BTreeMap<Arc<str>, Vec<Mismatch>> {
-        &self.definitions
+    /// Returns the columns of each table that differ as a whole.
+    pub(super) fn definitions(&self) -> BTreeMap<Arc<str>, Vec<Mismatch>> {
+        let mut tables = self.definitions.clone();
+        for (table, mismatch) in self.unwritten.mismatches() {
+            tables.entry(Arc::clone(table)).or_default().push(mismatch);
+        }
+        tables
     }
 
     pub(super) fn notes(&self) -> BTreeSet<String> {
         let mut notes = self.omitted.clone();
+        notes.extend(self.unwritten.notes().take(MAX_NOTES));
         if self.scratch.is_none() {
             notes.insert("production's rows were compared with what Towpath would write; `--scratch` also runs its writes".to_owned());
         }
         notes
+    }
+}
+
+fn table_of(change: &TargetChange) -> Option<&Arc<str>> {
+    match change {
+        TargetChange::Truncate(table) => Some(table),
+        change => Some(row_of(change)?.0),
     }
 }
 
@@ -247,6 +312,18 @@ fn row_of(change: &TargetChange) -> Option<(&Arc<str>, &RowKey)> {
         TargetChange::Delete(table, key) => Some((table, key)),
         TargetChange::Truncate(_) | TargetChange::Nothing | TargetChange::Reject(_) => None,
     }
+}
+
+/// Returns the columns that have a value in production's row, but no place in the row that Towpath writes.
+fn unwritten_columns<'r>(written: &TargetRow, stored: &'r TargetRow) -> impl Iterator<Item = &'r Arc<str>> {
+    let names: HashSet<&str> = written.cells.iter().map(|(name, _)| &**name).collect();
+    let filled = stored
+        .cells
+        .iter()
+        .filter(|(_, cell)| !matches!(cell, None | Some(Value::Null)));
+    filled
+        .map(|(name, _)| name)
+        .filter(move |name| !names.contains(&***name))
 }
 
 /// Compares the columns that a change writes. The others may be older than the shadow.

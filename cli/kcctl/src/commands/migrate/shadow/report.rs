@@ -17,7 +17,9 @@ pub(super) const SAME: &str = "SAME";
 pub(super) const NOT_ENOUGH_RECORDS: &str = "NOT_ENOUGH_RECORDS";
 pub(super) const FAILED: &str = "FAILED";
 const READABLE: &str = "READABLE";
-const DIFFERS: &str = "DIFFERS";
+pub(super) const DIFFERS: &str = "DIFFERS";
+/// The field of the records that fail in a sink's converters or transforms, whatever Kafka Connect does with them.
+const SKIPPED: &str = "skipped";
 
 const COLUMNS: [Column; 7] = [
     Column::new("NAME"),
@@ -130,7 +132,7 @@ fn headline(shadow: &v1::Shadow, difference: &v1::ShadowDifference) -> String {
         "missing" => format!("{count} {unit}(s) are only in Kafka Connect"),
         "extra" => format!("{count} {unit}(s) are only in Towpath"),
         "order" => format!("{count} record(s) have another place among those of their key"),
-        "skipped" | "rejected" => format!("Towpath cannot process {count} record(s)"),
+        SKIPPED | "rejected" => format!("Towpath cannot process {count} record(s)"),
         field if field.starts_with("table.") => format!("the definition differs in {count} table(s)"),
         _ => format!("differs in {count} of {} {unit}(s)", shadow.compared),
     };
@@ -138,6 +140,10 @@ fn headline(shadow: &v1::Shadow, difference: &v1::ShadowDifference) -> String {
         [] => format!("`{}`: {what}", difference.field),
         places => format!("`{}`: {what} ({})", difference.field, places.join(", ")),
     }
+}
+
+fn is_unwritten_column(field: &str, example: &v1::ShadowExample) -> bool {
+    field.starts_with("table.") && field != "table.PRIMARY KEY" && example.towpath.is_none()
 }
 
 fn details(difference: &v1::ShadowDifference) -> Vec<String> {
@@ -149,8 +155,20 @@ fn details(difference: &v1::ShadowDifference) -> Vec<String> {
             None => lines.push(format!("Example:        {}", example.place)),
         }
         let shown = |side: &Option<String>| side.clone().unwrap_or_else(|| "(none)".to_owned());
-        lines.push(format!("Kafka Connect:  {}", shown(&example.connect)));
+        if difference.field != SKIPPED {
+            lines.push(format!("Kafka Connect:  {}", shown(&example.connect)));
+        }
         lines.push(format!("Towpath:        {}", shown(&example.towpath)));
+        if is_unwritten_column(&difference.field, example) {
+            lines.push(format!(
+                "If Kafka Connect does not write this column either, pass `--ignore {}`.",
+                difference.field
+            ));
+        }
+    }
+    if difference.field == SKIPPED {
+        let advice = "If Kafka Connect's DLQ or log has the same records, pass `--ignore skipped`.";
+        lines.push(advice.to_owned());
     }
 
     if let Some(default) = &difference.safer_default {

@@ -43,7 +43,7 @@ async fn open(services: &Services, engine: Service, database: &str) -> Connectio
 async fn write_forever(mut connection: Connection, has_outbox: bool) {
     let mut pace = tokio::time::interval(PACE);
     pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    for id in 1_u32.. {
+    for id in 1..u32::MAX {
         pace.tick().await;
         let insert = format!(
             "INSERT INTO orders VALUES ({id}, 'customer {id}', {id} / 4.0, 0.5, '2026-01-02', 'new')"
@@ -124,7 +124,7 @@ impl<'a> Production<'a> {
         for role in ["key", "value"] {
             avro[format!("{role}.converter")] = json!("io.apicurio.registry.utils.converter.AvroConverter");
             let mut set = |key: &str, value: &str| {
-                avro[format!("{role}.converter.apicurio.registry.{key}")] = json!(value)
+                avro[format!("{role}.converter.apicurio.registry.{key}")] = json!(value);
             };
             set("url", self.services.schema_registry_url());
             set("auto-register", "true");
@@ -303,7 +303,7 @@ impl<'a> Production<'a> {
             "partition.payload.fields=change.customer",
             "partition.topic.num=3",
         ];
-        let plants: [(&str, Vec<String>, &[&str]); 7] = [
+        let plants: [(&str, Vec<String>, &[&str]); 8] = [
             ("postgres", set("skipped.operations=u"), &["missing"]),
             (
                 "mysql",
@@ -331,6 +331,7 @@ impl<'a> Production<'a> {
                 &["topic"],
             ),
             ("sink", Vec::new(), &["row.note"]),
+            ("sink", set("field.exclude.list=weight"), &["table.weight"]),
         ];
 
         let mut shadows = Vec::new();
