@@ -1,6 +1,6 @@
 //! Decides whether a connector may run beside its original, and derives the configuration with which it does.
 
-use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,8 +40,11 @@ const REGISTRATION_KEYS: [&str; 3] = [
     "schemaAutoRegistrationEnabled",
 ];
 
-const UNKNOWN_PLUGIN: &str = "Towpath does not know whether a second instance of this plugin disturbs the first, as it \
-                              would by consuming a queue; if it is harmless, pass `--allow-unknown-plugins`";
+/// The prefixes of a converter's own keys, and of those that Debezium's converters pass to another converter.
+const NESTED_CONVERTERS: [&str; 3] = ["", "delegate.converter.type.", "avro."];
+
+const UNKNOWN_PLUGIN: &str = "Towpath does not know whether a second instance of this plugin or its query disturbs the \
+                              first, as it would by consuming a queue; if it is harmless, pass `--allow-unknown-plugins`";
 
 /// A shadow that may run.
 #[derive(Debug)]
@@ -66,7 +69,7 @@ pub struct Plan {
 #[derive(Debug)]
 pub(crate) enum Role {
     Source(SourcePlan),
-    Sink(SinkPlan),
+    Sink(Box<SinkPlan>),
 }
 
 #[derive(Debug)]
@@ -105,7 +108,13 @@ impl Plan {
             Constructor::Source(new) => {
                 Role::Source(plan_source(&plugin, new, &original.config, &mut raw, &request)?)
             }
-            _ => Role::Sink(plan_sink(plugin, &environment, &mut raw, &request)?),
+            _ => Role::Sink(Box::new(plan_sink(
+                plugin,
+                &environment,
+                &original.config,
+                &mut raw,
+                &request,
+            )?)),
         };
 
         if request.allow_unknown_plugins {
@@ -209,6 +218,7 @@ fn apply_changes(raw: &mut ConfigMap, before: &ConfigMap, after: &ConfigMap) {
 fn plan_sink(
     plugin: InstalledPlugin,
     environment: &Environment,
+    original: &ConfigMap,
     raw: &mut ConfigMap,
     request: &v1::StartShadowRequest,
 ) -> Result<SinkPlan> {
@@ -221,47 +231,52 @@ fn plan_sink(
         });
     }
 
-    if plugin.is_hosted() {
-        if !request.allow_unknown_plugins {
-            return Err(ConnectorError::config(format!(
-                "`{}`: {UNKNOWN_PLUGIN}",
-                plugin.class
-            )));
-        }
-    } else {
-        require_other_destination(&request.config, &request.scratch)?;
-    }
-
     for (key, value) in &request.scratch {
         raw.insert(key, value);
     }
-    let scratch = Some(environment.resolved(raw)?);
-    Ok(SinkPlan { plugin, scratch })
+    let scratch = environment.resolved(raw)?;
+
+    if !plugin.is_hosted() {
+        require_other_destination(original, &scratch.config)?;
+    } else if !request.allow_unknown_plugins {
+        return Err(ConnectorError::config(format!(
+            "`{}`: {UNKNOWN_PLUGIN}",
+            plugin.class
+        )));
+    }
+    Ok(SinkPlan {
+        plugin,
+        scratch: Some(scratch),
+    })
 }
 
-fn require_other_destination(
-    config: &BTreeMap<String, String>,
-    scratch: &BTreeMap<String, String>,
-) -> Result<()> {
-    let used: Vec<&str> = DESTINATION_KEYS
-        .into_iter()
-        .filter(|key| config.contains_key(*key))
-        .collect();
-    let is_changed = |key: &&str| {
-        scratch
-            .get(*key)
-            .is_some_and(|value| value.trim() != config[*key].trim())
-    };
-    if !used.is_empty() && used.iter().all(is_changed) {
-        return Ok(());
+fn require_other_destination(original: &ConfigMap, scratch: &ConfigMap) -> Result<()> {
+    let used = Vec::from_iter(
+        DESTINATION_KEYS
+            .into_iter()
+            .filter(|key| original.contains_key(key)),
+    );
+    if used.is_empty() {
+        return Err(ConnectorError::config(
+            "this sink cannot have a scratch target; omit `--scratch`",
+        ));
     }
-    Err(ConnectorError::config(match &used[..] {
-        [] => "this sink cannot have a scratch target; omit `--scratch`".to_owned(),
-        used => format!(
+
+    let is_unchanged = |key: &&str| original.get(key).map(str::trim) == scratch.get(key).map(str::trim);
+    if used.iter().any(is_unchanged) {
+        return Err(ConnectorError::config(format!(
             "the scratch target would be production's; give `{}` another value with `--scratch`",
             used.join("` and `")
-        ),
-    }))
+        )));
+    }
+
+    // An existing file could be production's under another path.
+    match scratch.get("file").map(str::trim) {
+        Some(file) if Path::new(file).exists() => Err(ConnectorError::config(format!(
+            "the scratch file `{file}` exists; check that it is not production's, and then delete it"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Turns off the registration of schemas in Java converters, which cannot use a scratch registry.
@@ -282,7 +297,9 @@ fn forbid_registration(plugins: &mut Plugins, raw: &mut ConfigMap) {
         let mut all = installed.list(false).iter();
         if all.any(|plugin| plugin.is_hosted() && Some(plugin.class) == found) {
             for key in REGISTRATION_KEYS {
-                settings.insert(format!("{converter}.{key}"), "false");
+                for nested in NESTED_CONVERTERS {
+                    settings.insert(format!("{converter}.{nested}{key}"), "false");
+                }
             }
         }
     }
@@ -294,13 +311,7 @@ mod tests {
 
     #[test]
     fn scratch_target_must_change_the_destination() {
-        let map = |entries: &[(&str, &str)]| {
-            entries
-                .iter()
-                .map(|&(key, value)| (key.into(), value.into()))
-                .collect()
-        };
-        let config = map(&[
+        let config = ConfigMap::from_iter([
             ("connection.url", "jdbc:postgresql://db/shop"),
             ("topics", "orders"),
         ]);
@@ -311,7 +322,9 @@ mod tests {
             (("table.name.format", "scratch_${topic}"), false),
             (("file", "scratch.txt"), false),
         ] {
-            let outcome = require_other_destination(&config, &map(&[scratch]));
+            let mut changed = config.clone();
+            changed.insert(scratch.0, scratch.1);
+            let outcome = require_other_destination(&config, &changed);
             assert_eq!(outcome.is_ok(), is_accepted, "{scratch:?}");
         }
     }

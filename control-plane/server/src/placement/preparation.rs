@@ -10,6 +10,7 @@ use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
 use crate::sessions::{Directory, LiveSession};
+use crate::tenants::Tenant;
 
 /// How long a worker may take to prepare. A move then proceeds anyway, because a slow start is better than none.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,7 +41,7 @@ impl Preparation {
         let tenants = directory.tenants.current();
         Some(Self {
             session,
-            tenant: tenants.owner_of(name.as_str()).and_then(|tenant| tenant.rules()),
+            tenant: tenants.owner_of(name.as_str()).and_then(Tenant::rules),
             request: v1::PreparePlugins {
                 connector: name.as_str().to_owned(),
                 config: Some((&*state.connector(name.as_str())?.config_for_workers()).into()),

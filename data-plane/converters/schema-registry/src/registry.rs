@@ -160,7 +160,7 @@ impl Registry {
             };
             match found {
                 Err(error) if error.is_missing() && Instant::now() < deadline => {
-                    sleep(RECHECK_INTERVAL).await
+                    sleep(RECHECK_INTERVAL).await;
                 }
                 Err(error) if error.is_missing() => return Ok(None),
                 found => return found.map(Some),

@@ -24,6 +24,9 @@ const MAX_SHADOWS: usize = 32;
 /// A shadow that has not been polled for this long is cancelled and forgotten, because its client has gone.
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// An HTTP status and a message.
+type Refusal = (u32, String);
+
 /// Cancels its shadows when it is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Shadows {
@@ -50,9 +53,9 @@ impl Answering {
     pub(super) async fn shadow(&self, question: v1::ShadowQuestion) -> Answer {
         let key = (question.connector, question.id);
         if let Some(request) = question.start
-            && let Err(refusal) = self.start_shadow(&key, *request).await
+            && let Err((status, message)) = self.start_shadow(&key, *request).await
         {
-            return refusal;
+            return error(status, message);
         }
 
         let Some(shadow) = self.shadows.lock().known.get(&key).cloned() else {
@@ -74,10 +77,10 @@ impl Answering {
         &self,
         key: &(String, String),
         request: v1::StartShadowRequest,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), Refusal> {
         let (connector, id) = key;
         let name = ConnectorName::new(format!("{connector}-shadow-{id}"));
-        let name = name.map_err(|cause| error(400, cause.to_string()))?;
+        let name = name.map_err(|cause| (400, cause.to_string()))?;
         let caller = Caller {
             scope: SecretScope::connector(name.as_str()).with_tenant(self.environment.tenant.as_ref()),
             runtime: Handle::current(),
@@ -87,29 +90,23 @@ impl Answering {
         let environment = self.environment.clone();
         let planner = caller.clone();
         let plan = spawn_blocking(move || planner.call(|| Plan::new(environment, name, request))).await;
-        let plan =
-            plan.map_err(|_panicked| error(500, "the shadow failed: see the worker's log".to_owned()))?;
-        let plan = plan.map_err(|cause| error(400, cause.message().to_owned()))?;
+        let plan = plan.map_err(|_panicked| (500, "the shadow failed: see the worker's log".to_owned()))?;
+        let plan = plan.map_err(|cause| (400, cause.message().to_owned()))?;
         self.shadows.start(key, plan, caller)
     }
 }
 
 impl Shadows {
-    fn start(&self, key: &(String, String), plan: Plan, caller: Caller) -> Result<(), Answer> {
+    fn start(&self, key: &(String, String), plan: Plan, caller: Caller) -> Result<(), Refusal> {
         let mut state = self.lock();
         if state.known.contains_key(key) {
             return Ok(());
         }
-        if state
-            .known
-            .values()
-            .filter(|known| known.report.is_running())
-            .count()
-            >= MAX_SHADOWS
-        {
+        let running = state.known.values().filter(|known| known.report.is_running());
+        if running.count() >= MAX_SHADOWS {
             let message =
                 format!("the worker already runs {MAX_SHADOWS} shadows; name fewer connectors at a time");
-            return Err(error(409, message));
+            return Err((409, message));
         }
 
         let shadow = Arc::new(Shadow {
@@ -122,7 +119,7 @@ impl Shadows {
         let thread = std::thread::Builder::new().name("shadow".to_owned());
         let started = thread.spawn(move || towpath_shadow::run(&plan, &caller, &own.report));
         started.map_err(|cause| {
-            error(
+            (
                 503,
                 format!("the worker cannot start a thread for the shadow: {cause}"),
             )

@@ -21,6 +21,8 @@ pub(crate) enum MigrateCommand {
         output: OutputArgs,
     },
     /// Runs connectors in Towpath beside Kafka Connect, and compares the results; writes nothing that production reads
+    ///
+    /// Exits with 1 if a connector differs, and otherwise with 2 if one has no verdict.
     #[command(after_help = shadow::EXAMPLES)]
     Shadow(ShadowArgs),
     /// Moves connectors to Towpath one at a time; one that fails there is moved back

@@ -204,6 +204,10 @@ async fn shadow_is_refused_if_it_could_disturb_production() {
             json!({"config": sink, "scratch": {"flie": "other.txt"}}),
             "give `file` another value",
         ),
+        (
+            json!({"config": sink, "scratch": {"file": "./pipe"}}),
+            "the scratch file `./pipe` exists",
+        ),
     ] {
         let (status, answer) = machine
             .rest

@@ -87,7 +87,7 @@ async fn form_is_valid_only_if_its_name_file_table_and_column_are() {
     let enter = async |config: &serde_json::Value| {
         browser
             .fill("Configuration as JSON", &format!("{config}\t"))
-            .await
+            .await;
     };
 
     let absent = cluster.file("absent/in.txt");
