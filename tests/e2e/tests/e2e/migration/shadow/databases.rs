@@ -258,7 +258,7 @@ impl<'a> Production<'a> {
             .unwrap();
     }
 
-    async fn all_connectors_are_the_same(&self) {
+    async fn only_a_listed_default_differs(&self) {
         let scratch = format!(
             "--scratch=connection.url={}",
             self.jdbc_url("127.0.0.1", "scratch")
@@ -267,10 +267,36 @@ impl<'a> Production<'a> {
             .clusters
             .shadow(&["--for=20s", "--lag-timeout=20s", &scratch]);
 
-        let results = shadow.finish(0).await;
+        let results = shadow.finish(1).await;
 
-        assert_eq!(results.len(), 6);
-        assert!(results.iter().all(|result| result["state"] == "SAME"));
+        let states = results
+            .iter()
+            .map(|result| format!("{} {}", result["connector"], result["state"]));
+        assert_eq!(
+            Vec::from_iter(states).join(", ").replace('"', ""),
+            "avro DIFFERS, file SAME, mysql SAME, outbox SAME, postgres DIFFERS, sink SAME"
+        );
+        for result in results.iter().filter(|result| result["state"] == "DIFFERS") {
+            self.advised_key_restores_the_original(result).await;
+        }
+    }
+
+    /// PostgreSQL logs only the key of a deleted row, and the original converters replace a null with the default.
+    async fn advised_key_restores_the_original(&self, result: &Value) {
+        assert_eq!(
+            Vec::from_iter(differences(result).into_keys()),
+            ["value.before.note"]
+        );
+        let advice = result["differences"][0]["safer_default"]["restore"][0]
+            .as_str()
+            .unwrap();
+        let name = result["connector"].as_str().unwrap();
+
+        let shadow = self
+            .clusters
+            .shadow(&[name, "--for=5s", "--lag-timeout=20s", "--set", advice]);
+
+        shadow.finish(0).await;
     }
 
     /// The address differs from production's, but the database is the same.
@@ -351,25 +377,6 @@ impl<'a> Production<'a> {
         }
     }
 
-    async fn safer_default_is_named_and_its_key_restores_the_original(&mut self) {
-        self.postgres.execute(NULL_NOTES).await;
-        let arguments = ["postgres", "--for=5s", "--lag-timeout=20s"];
-
-        let result = self.clusters.shadow(&arguments).finish(1).await.remove(0);
-
-        assert_eq!(
-            Vec::from_iter(differences(&result).into_keys()),
-            ["value.after.note"]
-        );
-        let restore = result["differences"][0]["safer_default"]["restore"][0]
-            .as_str()
-            .unwrap();
-        self.clusters
-            .shadow(&[&arguments[..], &["--set", restore]].concat())
-            .finish(0)
-            .await;
-    }
-
     async fn killed_worker_leaves_no_slot(&mut self) {
         let mut shadow = self.clusters.shadow(&["postgres", "outbox", "mysql", "--for=1h"]);
         shadow.wait_until_comparing().await;
@@ -387,9 +394,6 @@ impl<'a> Production<'a> {
         );
     }
 }
-
-const NULL_NOTES: &str = "CREATE FUNCTION forget() RETURNS trigger AS 'BEGIN NEW.note = NULL; RETURN NEW; END' \
-                          LANGUAGE plpgsql; CREATE TRIGGER forget BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION forget()";
 
 /// Changes each row that the sink writes to production's table.
 const CHANGED_NOTES: &str = "CREATE FUNCTION change() RETURNS trigger AS $$BEGIN NEW.note = 'changed'; RETURN NEW; END$$ \
@@ -412,16 +416,13 @@ async fn shadows_of_debezium_match_under_writes_and_leave_production_unchanged()
     production.wait_for_records().await;
     let before = production.inventory().await;
 
-    production.all_connectors_are_the_same().await;
+    production.only_a_listed_default_differs().await;
     production.production_is_refused_as_a_scratch_target().await;
     open(&services, Service::Postgres, "copy")
         .await
         .execute(CHANGED_NOTES)
         .await;
     production.planted_differences_are_reported().await;
-    production
-        .safer_default_is_named_and_its_key_restores_the_original()
-        .await;
     production.killed_worker_leaves_no_slot().await;
 
     assert_eq!(production.inventory().await, before);
