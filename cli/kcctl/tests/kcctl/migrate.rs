@@ -6,6 +6,7 @@ use crate::kcctl::{Kcctl, Output};
 use crate::rest_server::RestServer;
 
 const STOP: &str = "PUT /connectors/a/stop";
+const PREPARE: &str = "POST /connectors/a/prepare";
 const RESUME: &str = "PUT /connectors/a/resume";
 const ALTER: &str = "PATCH /connectors/a/offsets";
 const VALIDATE: &str = "PUT /connector-plugins/Source/config/validate";
@@ -335,7 +336,10 @@ fn sample_that_could_not_be_checked_is_reported_and_does_not_block_migration() {
 
 #[test]
 fn resumed_migration_copies_offsets_only_if_towpath_has_not_taken_over() {
-    for (owner, changes) in [("connect", &[STOP, ALTER, RESUME][..]), ("towpath", &[RESUME])] {
+    for (owner, changes) in [
+        ("connect", &[STOP, PREPARE, ALTER, RESUME][..]),
+        ("towpath", &[RESUME]),
+    ] {
         let clusters = Clusters::new(&["STOPPED"], &["STOPPED", "STOPPED", "RUNNING"]).interrupted(owner);
         clusters.towpath.answer(ALTER, 200, r#"{"message": "done"}"#);
         let output = clusters.migrate(&["run", "--watch=1ms"]);
@@ -356,7 +360,7 @@ fn connector_resumes_in_kafka_connect_if_towpath_rejects_its_offsets() {
         "{output:?}"
     );
     assert_eq!(clusters.connect.changes(), [STOP, RESUME]);
-    assert_eq!(clusters.towpath.changes(), [STOP, ALTER]);
+    assert_eq!(clusters.towpath.changes(), [STOP, PREPARE, ALTER]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use towpath_wire::v1;
 
 use super::*;
+use crate::verifications::{cdc_config, options};
 
 /// Answers for a shadow that has ended with one difference.
 pub(crate) fn differs(question: v1::ShadowQuestion) -> v1::worker_answer::Answer {
@@ -32,9 +33,9 @@ pub(crate) fn differs(question: v1::ShadowQuestion) -> v1::worker_answer::Answer
 #[tokio::test(flavor = "multi_thread")]
 async fn examples_of_a_shadow_are_shown_only_to_operators_and_audited() {
     let cluster = Guarded::start().await;
-    let _worker = cluster.worker().await;
+    let _worker = ScriptedWorker::over(cluster.user("worker:w*").grpc, options("w1")).await;
     let [admin, operator, viewer] = ["admin", "operator", "viewer"].map(|name| cluster.user(name));
-    let request = json!({"config": crate::verifications::cdc_config()});
+    let request = json!({"config": cdc_config()});
     let path = "/connectors/orders-cdc/shadow";
 
     let started = admin.send(Method::POST, path, Some(&request)).await.unwrap();
