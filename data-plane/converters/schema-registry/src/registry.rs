@@ -137,15 +137,15 @@ impl Registry {
         }
     }
 
-    /// Looks a schema up in the real registry, and waits up to `patience` for another writer to register it.
+    /// Looks a schema up in the real registry, and waits up to `timeout` for another writer to register it.
     async fn await_registered(
         &self,
         topic: &Arc<str>,
         record_name: Option<&str>,
         own: &Arc<SchemaText>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Option<Arc<KnownSchema>>, RegistryError> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             let found = match self.apicurio {
                 Some(format) => self
@@ -189,8 +189,8 @@ impl Registry {
                 if !matches!(self.settings.write_with, WriteWith::Registered | WriteWith::Known) {
                     return Ok(None);
                 }
-                if let Some(patience) = scratch.patience() {
-                    let real = self.await_registered(topic, record_name.as_deref(), schema, patience);
+                if let Some(timeout) = scratch.registration_timeout() {
+                    let real = self.await_registered(topic, record_name.as_deref(), schema, timeout);
                     if let Some(real) = real.await.map_err(RegistryError::into_blocking)? {
                         return Ok(Some(result(Arc::unwrap_or_clone(real), None)));
                     }

@@ -50,7 +50,7 @@ impl ScratchRegistry {
 
     /// How long to wait for a schema to appear in the real registry, or `None` if that is not asked. Nothing is awaited
     /// once a schema has not appeared, because the writer's schemas are then known to differ.
-    pub(crate) fn patience(&self) -> Option<Duration> {
+    pub(crate) fn registration_timeout(&self) -> Option<Duration> {
         let lag = self.writer_lag?;
         Some(if self.lock().is_empty() {
             lag
