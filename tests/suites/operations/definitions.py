@@ -17,6 +17,8 @@ EMBEDDINGS = {
     "predicate": ("predicates.probe.type", "predicates.probe."),
 }
 EXAMPLES = {"BOOLEAN": "false", "INT": "1", "LONG": "1", "SHORT": "1", "DOUBLE": "1"}
+# A value that the old release lacks, for each new key whose default is that release's behavior.
+NEW_VALUES = {"table.json.payload.empty.array.behavior": "optional_string"}
 
 
 @dataclass(frozen=True, order=True)
@@ -56,7 +58,8 @@ def read_settings(url: str) -> set[Setting]:
 
         for definition in definitions:
             example = definition["default_value"] or EXAMPLES.get(definition["type"], "probe")
-            settings.add(Setting(kind, name, definition["name"], example))
+            key = definition["name"]
+            settings.add(Setting(kind, name, key, NEW_VALUES.get(key, example)))
     return settings
 
 
