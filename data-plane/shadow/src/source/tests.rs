@@ -187,7 +187,8 @@ fn once(field: &str) -> Vec<(String, u64)> {
 
 #[test]
 fn equal_streams_are_the_same_whichever_runtime_starts_or_runs_ahead() {
-    let first = std::env::var("TOWPATH_SHADOW_SEED").map_or(0, |seed| seed.parse().unwrap());
+    let first =
+        std::env::var_os("TOWPATH_SHADOW_SEED").map_or(0, |seed| seed.to_str().unwrap().parse().unwrap());
     for seed in first..first + 30 {
         let mut random = StdRng::seed_from_u64(seed);
         let shape = SHAPES[random.random_range(0..3)];
