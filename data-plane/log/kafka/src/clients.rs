@@ -24,7 +24,7 @@ use crate::group_reader::CommittedOffsets;
 use crate::groups::Group;
 use crate::isolation::Isolation;
 use crate::kafka_connect::{ClusterNames, KafkaConnect};
-use crate::membership::InstanceIds;
+use crate::membership::{InstanceIds, default_client_id};
 use crate::outage::Outages;
 use crate::pool::ProducerPool;
 use crate::producer::{OnFatalError, TaskProducer};
@@ -278,7 +278,7 @@ impl RdKafkaClients {
 
     fn consumer_settings(&self, owner: &ClientOwner) -> Result<Translated, ClientError> {
         let group = format!("connect-{}", owner.connector);
-        let client_id = format!("connector-consumer-{}-{}", owner.connector, owner.task);
+        let client_id = default_client_id(owner);
         let defaults = [
             ("group.id", group.as_str()),
             ("client.id", &client_id),
@@ -495,8 +495,9 @@ impl KafkaClients for RdKafkaClients {
             translated.librdkafka.set("allow.auto.create.topics", "false");
         }
 
-        let instance = self.instance_ids.name(&mut translated.librdkafka, owner);
+        // Register first, so that the metrics have Kafka Connect's client ID, without a tag.
         let stats = self.statistics.register(&mut translated.librdkafka, Some(owner));
+        let instance = self.instance_ids.name(&mut translated.librdkafka, owner);
         let outages = Arc::clone(&self.outages);
         Ok(Box::new(TaskConsumer::new(
             translated,
@@ -516,7 +517,8 @@ impl KafkaClients for RdKafkaClients {
         // Choose the lowest ID, so that repeated calls name the same member.
         let foreign = members
             .into_iter()
-            .filter(|member| self.instance_ids.is_foreign(member, &settings))
+            .filter(|member| self.instance_ids.is_foreign(member, &settings, owner))
+            .map(|member| member.details)
             .min_by(|one, other| one.id.cmp(&other.id));
         Ok(foreign.map(|member| ForeignMember {
             group: group.to_owned(),

@@ -62,7 +62,7 @@ impl Group {
         })))
     }
 
-    /// Returns the current members, whatever their protocol.
+    /// Returns the current members of a classic group, such as that of Kafka Connect's workers.
     pub async fn members(&self) -> Result<Vec<GroupMember>, ClientError> {
         let what = format!("the members of group \"{}\" could not be listed", self.0.group);
         let client = Arc::clone(&self.0);
@@ -71,8 +71,11 @@ impl Group {
             // Use the group listing. DescribeConsumerGroups would ask only the coordinator, but librdkafka's
             // implementation of it rejects Kafka Connect's groups.
             let list = list_groups(client.consumer.client(), Some(&client.group), REQUEST_TIMEOUT)?;
-            let members = list.groups.into_iter().flat_map(|(_, members)| members);
-            Ok(members.map(to_member).collect())
+            let mut members = Vec::new();
+            for group in list.groups {
+                members.extend(group.members.map_err(KafkaError::GroupListFetch)?);
+            }
+            Ok(members.into_iter().map(to_member).collect())
         })
         .await
     }

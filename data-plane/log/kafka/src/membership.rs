@@ -6,7 +6,8 @@
 //! group, as in Kafka Connect, so that its partitions are reassigned at once.
 //!
 //! An instance id ends with a *tag* that is derived from the worker configuration. A broker starts a static member's ID
-//! with its instance id, so the tag shows which members of a group are this cluster's tasks.
+//! with its instance id, so the tag shows which members of a group are this cluster's tasks. With
+//! `group.protocol=consumer`, tasks are dynamic members, and the tag ends their `client.id` instead.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -21,6 +22,8 @@ use towpath_kafka_api::{ClientOwner, GroupMember};
 use crate::config::Settings;
 
 const KEY: &str = "group.instance.id";
+const CLIENT_ID: &str = "client.id";
+const CLIENT_ID_PREFIX: &str = "connector-consumer-";
 /// The Java client's length limit for instance ids, which is the same as for topic names.
 const MAX_LEN: usize = 249;
 /// The worker settings that identify a Connect cluster. The order of the `control.plane.endpoints` list is ignored.
@@ -45,6 +48,22 @@ pub(crate) enum OnClose {
     /// Do not leave explicitly. If the user configured static membership, the member stays until its session times out,
     /// as with the Java client. Also used when there is no instance id.
     AsConfigured,
+}
+
+/// A member of a sink's group.
+#[derive(Clone, Debug)]
+pub(crate) struct Member {
+    pub(crate) group_type: GroupType,
+    /// A static member's `group.instance.id`. A classic group does not report it.
+    pub(crate) instance_id: Option<String>,
+    pub(crate) details: GroupMember,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum GroupType {
+    Classic,
+    /// A group of KIP-848, which can have members of both protocols.
+    Consumer,
 }
 
 /// Assigns instance ids to a worker's sink tasks.
@@ -104,36 +123,60 @@ impl InstanceIds {
             .extend(connected.into_iter().filter(|tag| !tag.is_empty()));
     }
 
-    /// Whether a member is certainly not a task of this cluster. `settings` are those of the task's consumer, without
-    /// its generated instance id.
-    pub(crate) fn is_foreign(&self, member: &GroupMember, settings: &Settings) -> bool {
-        // Brokers other than Kafka may form their member IDs differently.
-        let Some(name) = without_uuid(&member.id) else {
-            return false;
-        };
-        // A dynamic member is named after its client, and every task is a static member.
-        if name == member.client_id {
-            return true;
+    /// Whether a member is certainly not a task of this cluster. `settings` are those of the consumer of `owner`, before
+    /// [`Self::name`] has changed them.
+    pub(crate) fn is_foreign(&self, member: &Member, settings: &Settings, owner: &ClientOwner) -> bool {
+        let client_id = &member.details.client_id;
+        match (member.group_type, &member.instance_id) {
+            (GroupType::Classic, _) => match without_uuid(&member.details.id) {
+                // Brokers other than Kafka may form their member IDs differently.
+                None => false,
+                // A dynamic member is named after its client, and every task in a classic group is a static member.
+                Some(name) => name == client_id || self.is_foreign_instance(name, settings),
+            },
+            (GroupType::Consumer, Some(name)) => self.is_foreign_instance(name, settings),
+            // If the user sets the client IDs, they have no tag, and those on other workers are unknown.
+            (GroupType::Consumer, None) => {
+                (is_classic(settings) || has_default_client_id(settings, owner))
+                    && self.is_foreign_client(client_id)
+            }
         }
+    }
+
+    fn is_foreign_instance(&self, name: &str, settings: &Settings) -> bool {
         // If the user sets the instance ids, those on other workers are unknown.
         if settings.get(KEY).is_some() || !name.chars().all(is_allowed) {
             return false;
         }
 
-        let tag = name.rsplit('-').next().unwrap_or_default();
+        let tag = tag_of(name);
         let is_random = tag.len() == RANDOM_TAG_LEN && is_hex(tag);
         let tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner);
         let may_be_unreported = tags.is_incomplete && tag.len() == TAG_LEN && is_hex(tag);
         tag != self.cluster && !tags.known.contains(tag) && !is_random && !may_be_unreported
     }
 
-    /// Sets the task's `group.instance.id` in `settings`, unless the user has set one.
+    fn is_foreign_client(&self, client_id: &str) -> bool {
+        let tag = tag_of(client_id);
+        let tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner);
+        // The previous release does not tag its client IDs.
+        let may_be_untagged = tags.is_incomplete && client_id.starts_with(CLIENT_ID_PREFIX);
+        tag != self.cluster && !tags.known.contains(tag) && !may_be_untagged
+    }
+
+    /// Sets the task's `group.instance.id` in `settings`, or with `group.protocol=consumer` tags its `client.id`. A value
+    /// that the user has set is kept.
     pub(crate) fn name(self: &Arc<Self>, settings: &mut Settings, owner: &ClientOwner) -> InstanceId {
         // With `group.protocol=consumer`, a new member cannot take over an instance id that is in use, so an id would
         // only block restarts.
-        let is_classic = settings
-            .get("group.protocol")
-            .is_none_or(|protocol| protocol == "classic");
+        let is_classic = is_classic(settings);
+        if !is_classic && has_default_client_id(settings, owner) {
+            settings.set(
+                CLIENT_ID,
+                format!("{}-{}", default_client_id(owner), self.cluster),
+            );
+        }
+
         let mut instance = InstanceId {
             instance_ids: Arc::clone(self),
             name: String::new(),
@@ -177,6 +220,24 @@ impl InstanceId {
         };
         lost.insert(self.name.clone(), next);
     }
+}
+
+/// Returns the client ID that a sink task's consumer has in Kafka Connect.
+pub(crate) fn default_client_id(owner: &ClientOwner) -> String {
+    format!("{CLIENT_ID_PREFIX}{}-{}", owner.connector, owner.task)
+}
+
+fn has_default_client_id(settings: &Settings, owner: &ClientOwner) -> bool {
+    settings.get(CLIENT_ID) == Some(default_client_id(owner).as_str())
+}
+
+fn is_classic(settings: &Settings) -> bool {
+    let protocol = settings.get("group.protocol");
+    protocol.is_none_or(|protocol| protocol == "classic")
+}
+
+fn tag_of(name: &str) -> &str {
+    name.rsplit('-').next().unwrap_or_default()
 }
 
 fn cluster(worker: &ConfigMap, host: &str) -> String {
@@ -250,6 +311,18 @@ mod tests {
         (settings.get(KEY).unwrap().to_owned(), instance)
     }
 
+    fn classic_member(name: &str, client_id: &str) -> Member {
+        Member {
+            group_type: GroupType::Classic,
+            instance_id: None,
+            details: GroupMember {
+                id: format!("{name}-0b5e7a52-9c1d-4e0f-8a33-5d2f6c7e9b10"),
+                client_id: client_id.to_owned(),
+                host: String::new(),
+            },
+        }
+    }
+
     #[test]
     fn group_instance_id_is_stable_and_differs_between_clusters() {
         let cluster = |group, endpoints| {
@@ -285,19 +358,13 @@ mod tests {
 
     #[test]
     fn member_is_foreign_only_if_it_cannot_be_a_task_of_this_cluster() {
-        const UUID: &str = "0b5e7a52-9c1d-4e0f-8a33-5d2f6c7e9b10";
         let ours = instance_ids(&[("group.id", "a"), ("control.plane.endpoints", "x:1")]);
         let changed = instance_ids(&[("group.id", "a"), ("control.plane.endpoints", "x:1,y:1")]);
         ours.add_tags(vec![changed.tag().to_owned()]);
         let other = name_in(&instance_ids(&[("group.id", "b")])).0;
         let client = "connector-consumer-orders-3";
         let is_foreign = |name: &str, settings: &Settings| {
-            let member = GroupMember {
-                id: format!("{name}-{UUID}"),
-                client_id: client.to_owned(),
-                host: String::new(),
-            };
-            ours.is_foreign(&member, settings)
+            ours.is_foreign(&classic_member(name, client), settings, &owner("orders", 3))
         };
 
         let mut configured = Settings::default();
@@ -338,12 +405,8 @@ mod tests {
         let ours = instance_ids(&[("group.id", "a")]);
         let other = instance_ids(&[("group.id", "a"), ("control.plane.endpoints", "x:1")]);
         let is_foreign = |name: &str| {
-            let member = GroupMember {
-                id: format!("{name}-0b5e7a52-9c1d-4e0f-8a33-5d2f6c7e9b10"),
-                client_id: "client".to_owned(),
-                host: String::new(),
-            };
-            ours.is_foreign(&member, &Settings::default())
+            let member = classic_member(name, "client");
+            ours.is_foreign(&member, &Settings::default(), &owner("orders", 3))
         };
 
         let own = || ours.tag().to_owned();
@@ -359,6 +422,62 @@ mod tests {
             ours.add_tags(tags);
             assert_eq!(is_foreign(&name_in(&other).0), expected, "{what}");
             assert!(is_foreign("client") && is_foreign("app-1"), "{what}");
+        }
+    }
+
+    #[test]
+    fn member_of_a_consumer_protocol_group_is_foreign_only_if_it_cannot_be_a_task_of_this_cluster() {
+        const CONNECT: &str = "connector-consumer-orders-3";
+        let task = owner("orders", 3);
+        let settings = |protocol: &str, client_id: &str| {
+            let mut settings = Settings::default();
+            settings.set("group.protocol", protocol);
+            settings.set(CLIENT_ID, client_id);
+            settings
+        };
+        let client_id_in = |instance_ids: &Arc<InstanceIds>, client_id: &str| {
+            let mut settings = settings("consumer", client_id);
+            instance_ids.name(&mut settings, &task);
+            settings.get(CLIENT_ID).unwrap().to_owned()
+        };
+        let [ours, changed, other] = ["a", "b", "c"].map(|group| instance_ids(&[("group.id", group)]));
+        let [own, peer, foreign] = [&ours, &changed, &other].map(|ids| client_id_in(ids, CONNECT));
+        assert_eq!(client_id_in(&ours, "mine"), "mine");
+
+        let own_instance = Some(name_in(&ours).0);
+        let foreign_instance = Some(name_in(&other).0);
+        // The flags say whether the member is foreign by default, to a task with a configured client ID, and during an
+        // upgrade.
+        for (what, instance_id, client_id, expected) in [
+            ("a task", None, own.as_str(), [false; 3]),
+            ("another worker's task", None, peer.as_str(), [false; 3]),
+            ("a classic task", own_instance, CONNECT, [false; 3]),
+            ("an application", None, "app", [true, false, true]),
+            ("a static application", Some("app-1".to_owned()), "app", [true; 3]),
+            ("Kafka Connect", None, CONNECT, [true, false, false]),
+            ("another cluster", None, foreign.as_str(), [true, false, false]),
+            ("its classic task", foreign_instance, CONNECT, [true, true, false]),
+        ] {
+            let member = Member {
+                group_type: GroupType::Consumer,
+                instance_id,
+                ..classic_member("", client_id)
+            };
+            let is_foreign =
+                |protocol, client_id| ours.is_foreign(&member, &settings(protocol, client_id), &task);
+
+            ours.add_tags(vec![changed.tag().to_owned()]);
+            let by_default = is_foreign("consumer", CONNECT);
+            let with_configured_id = is_foreign("consumer", "mine");
+            assert_eq!(is_foreign("classic", "mine"), by_default, "{what}");
+
+            ours.add_tags(vec![String::new()]);
+            let during_upgrade = is_foreign("consumer", CONNECT);
+            assert_eq!(
+                [by_default, with_configured_id, during_upgrade],
+                expected,
+                "{what}"
+            );
         }
     }
 

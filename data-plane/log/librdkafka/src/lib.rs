@@ -33,7 +33,9 @@ pub use consumer::{
 pub use context::{LoggingContext, controller_id, ping, take_connection_error};
 pub use drop_on_thread::DropOnThread;
 pub use error::{ClientError, ConsumerError, GroupOffsetsError, SendError, TransactionError};
-pub use group_list::{GroupList, ListedMember, list_groups};
+pub use group_list::{
+    DescribedGroup, GroupList, ListedGroup, ListedMember, describe_groups, list_group_names, list_groups,
+};
 pub use groups::{GroupOffsets, change_group_offsets};
 pub use gssapi::Gssapi;
 pub use listener::{BufferUsage, Listener};

@@ -8,6 +8,7 @@ mod batches;
 mod connector_boundaries;
 mod consuming;
 mod invalid_records;
+mod loading_coordinator;
 mod membership;
 mod outages;
 mod partitioners;

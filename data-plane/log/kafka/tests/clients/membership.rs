@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use towpath_connect::Topic;
 use towpath_kafka_api::{ClientError, ClientOwner, ConsumerEvent, GroupConsumer, KafkaClients};
+use towpath_testkit::wait_until;
 
 use crate::support::{
     DEADLINE, assigned, clients, create, event, kafka, map, numbered, numbers, owner, read, shared_out,
@@ -129,6 +130,43 @@ async fn member_is_foreign_to_other_clusters_also_when_many_tasks_ask_together()
     other.add_member_tags(vec![own.member_tag()]);
     assert_eq!(other.foreign_member(&task).await.unwrap(), None);
     consumer.close().await;
+}
+
+/// The classic group listing shows no members in such a group.
+#[tokio::test]
+async fn member_with_the_consumer_protocol_is_foreign_to_other_clusters_until_it_leaves() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "new-protocol", 2).await;
+    let connector = unique("new-protocol");
+    let tasks = ["consumer", "classic"].map(|protocol| owner(&connector, &[("group.protocol", protocol)]));
+    let [own, other] = ["a", "b"].map(|cluster| clients(&kafka, &[("group.id", cluster)]));
+    let mut consumer = own.consumer(&tasks[0], &topics(&[&topic])).await.unwrap();
+    assigned(consumer.as_mut(), &[&topic]).await;
+
+    for task in &tasks {
+        assert_eq!(own.foreign_member(task).await.unwrap(), None);
+        let found = other.foreign_member(task).await.unwrap().expect("a member");
+        let client_id = format!("connector-consumer-{connector}-0-{}", own.member_tag());
+        assert_eq!(found.member.client_id, client_id);
+    }
+
+    println!("a classic task of the same cluster joins, as when workers change the protocol one by one");
+    let mut classic = own.consumer(&tasks[1], &topics(&[&topic])).await.unwrap();
+    let mut nothing = Vec::new();
+    let (revoked, _) = tokio::join!(
+        event(consumer.as_mut()),
+        // The second consumer joins only while it is polled.
+        classic.next(Duration::from_secs(1), &mut nothing)
+    );
+    assert!(matches!(revoked.0, ConsumerEvent::Revoked(_)), "{revoked:?}");
+    consumer.complete_revocation().await.unwrap();
+    for task in &tasks {
+        assert_eq!(own.foreign_member(task).await.unwrap(), None);
+    }
+
+    tokio::join!(classic.close(), consumer.close());
+    let is_empty = || async { matches!(other.foreign_member(&tasks[1]).await, Ok(None)) };
+    wait_until("an empty group", DEADLINE, is_empty).await.unwrap();
 }
 
 #[tokio::test]
