@@ -129,6 +129,11 @@ impl ApiError {
         self.has_code(ErrorCode::NoWorker)
     }
 
+    /// Whether the URL asks for TLS, but the port does not use it.
+    pub(crate) fn is_plaintext_port(&self) -> bool {
+        matches!(self, Self::Connect { cause, .. } if cause.contains(NOT_TLS))
+    }
+
     pub(crate) fn is_unknown_class(&self) -> bool {
         self.has_code(ErrorCode::UnknownClass)
     }
@@ -143,7 +148,7 @@ impl ApiError {
 
     pub(crate) fn hint(&self) -> Option<String> {
         match self {
-            Self::Connect { cause, .. } if cause.contains(NOT_TLS) => {
+            Self::Connect { .. } if self.is_plaintext_port() => {
                 Some("this port does not use TLS; start the URL with `http://` or `grpc://`".into())
             }
             Self::Lost { url, cause } if url.starts_with("http") => Some(format!(

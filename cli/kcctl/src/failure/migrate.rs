@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MigrateError {
+    #[error("cannot connect to Kafka Connect at {url}: {cause}")]
+    Unreachable { url: String, cause: String },
     #[error("{url} is not {expected}")]
     WrongSide { url: String, expected: Side },
     #[error("Kafka Connect uses Kafka cluster \"{connect}\", but Towpath uses \"{towpath}\"")]
@@ -49,6 +51,8 @@ pub(crate) enum MigrateError {
         "`--set {key}` would have no effect, because the connector has no `{converter}`, and so uses the workers'"
     )]
     InheritedConverter { key: String, converter: &'static str },
+    #[error("{}", .0.join("\n"))]
+    UnknownKeys(Vec<String>),
     #[error("{}", match .0 { 0 => "Kafka Connect has no connectors".to_owned(), count => format!("{count} connector(s) have no verdict") })]
     NoVerdict(usize),
 }
@@ -56,6 +60,9 @@ pub(crate) enum MigrateError {
 impl MigrateError {
     pub(crate) fn hint(&self) -> &'static str {
         match self {
+            Self::Unreachable { .. } => {
+                "start Kafka Connect, or give the URL of its REST API with `--connect`"
+            }
             Self::WrongSide { .. } => {
                 "name Kafka Connect with `--connect`, and Towpath with `--cluster` or `--context`"
             }
@@ -83,6 +90,7 @@ impl MigrateError {
             Self::InheritedConverter { .. } => {
                 "set the key on Towpath's workers, or also `--set` the converter's class and its other keys"
             }
+            Self::UnknownKeys(_) => "no shadow was started; correct or remove the option",
             Self::NoVerdict(0) => "check `--connect`",
             Self::NoVerdict(_) => "see the reasons above, and repeat the command for those connectors",
             Self::Unhealthy { .. } => {

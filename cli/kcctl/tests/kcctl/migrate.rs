@@ -422,6 +422,88 @@ fn migration_rejects_a_wrong_connector_journal_or_cluster() {
 }
 
 #[test]
+fn unreachable_kafka_connect_is_reported_with_its_own_option() {
+    let clusters = Clusters::new(&["RUNNING"], &["STOPPED"]);
+    let closed = format!("http://127.0.0.1:{}", towpath_testkit::free_port().unwrap());
+
+    for (command, code) in [("shadow", 2), ("plan", 1)] {
+        let output = clusters.kcctl.run(&["migrate", command, "--connect", &closed]);
+        let stderr = &output.stderr;
+        assert_eq!(output.code, code, "{output:?}");
+        assert!(
+            stderr.contains("`--connect`") && !stderr.contains("--cluster"),
+            "{stderr}"
+        );
+    }
+}
+
+#[test]
+fn shadow_does_not_start_with_a_mistyped_key_or_field() {
+    let unknown = |key| json!({"key": key, "message": "unknown key", "kind": "UNKNOWN"});
+    let answer = |keys: Value| json!({"error_count": 0, "warnings": keys});
+    let source = answer(json!([unknown("tpoic"), unknown("file"), unknown("password")]));
+    let clusters = Clusters::validating(&json!({}), &source);
+    let sink = json!({"name": "b", "type": "sink", "config": {"connector.class": "Sink"}});
+    let status = json!({"name": "b", "connector": {"state": "RUNNING"}});
+    let connect = &clusters.connect;
+    connect.answer("GET /connectors", 200, r#"["a", "b"]"#);
+    connect.answer("GET /connectors/b", 200, &sink.to_string());
+    connect.answer("GET /connectors/b/status", 200, &status.to_string());
+    let towpath = &clusters.towpath;
+    let sink = answer(json!([unknown("tpoic"), unknown("flie")]));
+    towpath.answer(
+        "PUT /connector-plugins/Sink/config/validate",
+        200,
+        &sink.to_string(),
+    );
+    let url = connect.url();
+    let shadow = |option: &str| {
+        clusters
+            .kcctl
+            .run(&["migrate", "shadow", "--connect", &url, option])
+    };
+
+    for (option, error) in [
+        // Kafka Connect's first listing has only `a`.
+        ("--set=file=f", "`--set file` for connector \"a\": unknown key"),
+        ("--set=tpoic=t", "`--set tpoic` for connector \"a\": unknown key"),
+        (
+            "--scratch=flie=f",
+            "`--scratch flie` for connector \"b\": unknown key",
+        ),
+        ("--ignore=after.total", "no such field"),
+    ] {
+        let output = shadow(option);
+        assert!(output.code == 2 && output.stderr.contains(error), "{output:?}");
+    }
+    assert_eq!(towpath.changes(), [""; 0]);
+    assert!(
+        towpath
+            .asked()
+            .iter()
+            .any(|asked| asked.body.contains(r#""flie":"f""#))
+    );
+
+    // The sink knows this key, and the source's own unknown key is no error.
+    for name in ["a", "b"] {
+        let readable = json!(towpath_wire::v1::Shadow {
+            connector: name.to_owned(),
+            id: "1".to_owned(),
+            state: "READABLE".to_owned(),
+            ..Default::default()
+        });
+        towpath.answer(
+            &format!("POST /connectors/{name}/shadow"),
+            202,
+            &readable.to_string(),
+        );
+    }
+    let output = shadow("--set=file=f");
+    let warning = "`--set file` for connector \"a\": unknown key";
+    assert!(output.code == 0 && output.stderr.contains(warning), "{output:?}");
+}
+
+#[test]
 fn rollback_does_not_silently_overwrite_changes_in_kafka_connect() {
     let moved = |clusters: Clusters| {
         let entry = json!({

@@ -1,6 +1,7 @@
 //! `migrate shadow`: runs connectors of Kafka Connect in Towpath, and reports how their results differ. Workers do the
 //! comparing.
 
+mod options;
 mod report;
 
 use std::cell::RefCell;
@@ -53,7 +54,7 @@ pub(crate) struct ShadowArgs {
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
     set: Vec<(String, String)>,
     /// Do not compare this field or its subfields, named as in the result. Can be repeated
-    #[arg(long, value_name = "FIELD")]
+    #[arg(long, value_name = "FIELD", value_parser = options::field)]
     ignore: Vec<String>,
     /// The fewest records or rows that count as the same [default: 10]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -87,6 +88,7 @@ pub(super) async fn run(sides: &Sides<'_>, names: &[String], args: &ShadowArgs) 
         args,
         latest: RefCell::new(names.iter().map(unstarted).collect()),
     };
+    Box::pin(options::check_keys(&shadows, names)).await?;
 
     let all = |cancel| {
         let shadows = &shadows;

@@ -1,5 +1,6 @@
 //! The two clusters of a migration.
 
+use crate::api::ApiError;
 use crate::args::GlobalArgs;
 use crate::contexts::Contexts;
 use crate::failure::{CommandError, MigrateError, Side};
@@ -30,9 +31,16 @@ impl<'a> Sides<'a> {
         } else {
             Target::from_context(&Contexts::load(global.config.clone())?.get(connect)?)?
         };
-        let connect = Session::open(towpath.printer, target, global.timeout).await?;
-        let sides = Self { connect, towpath };
-        let connect = sides.kafka_cluster_id(Side::Connect).await?;
+        let connect = Session::open(towpath.printer, target, global.timeout).await;
+        let sides = Self {
+            connect: connect.map_err(with_connect_hint)?,
+            towpath,
+        };
+
+        let connect = sides
+            .kafka_cluster_id(Side::Connect)
+            .await
+            .map_err(with_connect_hint)?;
         let towpath = sides.kafka_cluster_id(Side::Towpath).await?;
         // Accept an empty Kafka cluster ID from Towpath, which may not know it without workers. A rollback must still
         // work then.
@@ -62,5 +70,20 @@ impl<'a> Sides<'a> {
             .into());
         }
         Ok(info.kafka_cluster_id)
+    }
+}
+
+/// Replaces the errors whose hints are about `--cluster` and the current context, which name Towpath here.
+fn with_connect_hint(failure: CommandError) -> CommandError {
+    match failure {
+        CommandError::Api(error) if error.is_plaintext_port() => error.into(),
+        CommandError::Api(ApiError::Connect { url, cause }) => {
+            MigrateError::Unreachable { url, cause }.into()
+        }
+        CommandError::Api(ApiError::UnexpectedResponse { url, .. }) => {
+            let expected = Side::Connect;
+            MigrateError::WrongSide { url, expected }.into()
+        }
+        other => other,
     }
 }
