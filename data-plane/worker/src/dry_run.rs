@@ -6,6 +6,7 @@ pub(crate) mod preview;
 mod record;
 
 use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -17,15 +18,26 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Plugin, PluginKind, Result};
 use towpath_plugin_catalog::{InstalledPlugins, PluginCatalog};
 use towpath_runtime::pipeline::{Failure, Plugins, SinkPipeline, SourcePipeline};
+use towpath_types::missing_class::install_advice;
+use tracing_subscriber::EnvFilter;
 
 use crate::registry;
 use connector_side::ConnectorSide;
 use record::Record;
 
+/// What to do about an unknown class. Installing it, as on a worker, would not help.
+const MISSING_CLASS_ADVICE: &str = "A test runs no Java plugins. To test a plugin in another language, list its folder \
+    under `plugins` in the test file.";
+/// Shows warnings, and whatever plugins print.
+const LOG_LEVELS: &str = "warn,towpath_plugin_host::process::log=info";
+
 #[derive(Deserialize)]
 struct Request {
     config: Vec<(String, String)>,
     worker: Vec<(String, String)>,
+    /// The folders of plugins in other languages.
+    #[serde(default)]
+    plugins: Vec<PathBuf>,
     kind: Option<Kind>,
     records: Vec<Value>,
 }
@@ -60,7 +72,9 @@ enum Pipeline {
 pub(crate) fn run(plugins: Vec<Plugin>) -> ExitCode {
     // Log to stderr, because transforms report problems there, such as records that they leave unchanged.
     let log = tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false);
-    log.with_max_level(tracing::Level::WARN).without_time().init();
+    log.with_env_filter(EnvFilter::new(LOG_LEVELS))
+        .without_time()
+        .init();
     let answer = serde_json::from_reader(io::stdin().lock())
         .map_err(|cause| ConnectorError::config("the worker cannot read the request").with_source(cause))
         .and_then(|request| answer(request, plugins))
@@ -70,9 +84,10 @@ pub(crate) fn run(plugins: Vec<Plugin>) -> ExitCode {
 }
 
 fn answer(request: Request, plugins: Vec<Plugin>) -> Result<Answer> {
+    let set = PluginCatalog::new(installed_plugins(&request, plugins)?);
     let config: ConfigMap = request.config.into_iter().collect();
     let plugins = Plugins {
-        set: PluginCatalog::new(registry::with_hosted(plugins, Vec::new())),
+        set,
         worker: Arc::new(request.worker.into_iter().collect()),
     };
     let installed = plugins.set.current();
@@ -96,6 +111,30 @@ fn answer(request: Request, plugins: Vec<Plugin>) -> Result<Answer> {
         warnings,
         outcomes: outcomes.collect::<Result<_>>()?,
     })
+}
+
+/// Returns the native plugins and those that the test names. Installed plugins are ignored, so that a test has the same
+/// result on every machine.
+fn installed_plugins(request: &Request, native: Vec<Plugin>) -> Result<InstalledPlugins> {
+    let mut hosted = Vec::new();
+    for folder in &request.plugins {
+        let found = towpath_plugin_host::manifest_plugins(folder);
+        hosted.extend(found.map_err(|cause| ConnectorError::config("`plugins`").with_source(cause))?);
+    }
+    let mut installed = registry::with_hosted(native, hosted);
+
+    // These texts are shown only for the classes that are not found.
+    for (key, class) in request.config.iter().chain(&request.worker) {
+        if matches!(key.rsplit('.').next(), Some("type" | "converter")) {
+            let class = class.trim();
+            let advice = match install_advice(class) {
+                Some(on_workers) => format!("{MISSING_CLASS_ADVICE} Outside tests: {on_workers}"),
+                None => MISSING_CLASS_ADVICE.to_owned(),
+            };
+            installed.load_failures.insert(class.to_owned(), advice);
+        }
+    }
+    Ok(installed)
 }
 
 fn kind_of(config: &ConfigMap, stated: Option<Kind>, plugins: &InstalledPlugins) -> Result<Kind> {

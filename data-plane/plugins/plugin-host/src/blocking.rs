@@ -18,6 +18,19 @@ pub(crate) fn run_blocking<T>(wait: impl FnOnce() -> T) -> T {
     }
 }
 
+/// Blocks until `future` is complete. It runs on a new thread, because `block_on` would panic inside a runtime.
+pub(crate) fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        let thread = scope.spawn(|| {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .build();
+            runtime.map(|runtime| runtime.block_on(future))
+        });
+        run_blocking(|| thread.join()).map_err(|_panicked| io::Error::other("a helper thread panicked"))?
+    })
+}
+
 /// A blocking stream that switches to [`run_blocking`] when the peer is slow.
 #[derive(Debug)]
 pub(crate) struct YieldingStream(UnixStream);

@@ -117,7 +117,7 @@ impl<K> HostedConnector<K> {
     /// boundaries. The runtime calls this on a thread that may block.
     fn exactly_once(&self, config: &ConfigMap) -> Result<(Option<bool>, bool)> {
         let wanted = PluginSpec::new(&self.plugin, &self.plugin.class, config);
-        let mut stream = self.plugin.host.open_blocking()?;
+        let (mut stream, _exit) = self.plugin.host.open_blocking()?;
         match link::ask(&mut stream, &ToHost::ExactlyOnce(wanted)).map_err(failure::unreachable)? {
             Frame::Message(FromHost::ExactlyOnce {
                 is_supported,

@@ -43,6 +43,7 @@ use process::Host;
 use provider::HostedConfigProvider;
 
 pub use java::set_worker_file;
+pub use manifest::manifest_plugins;
 pub use process::monitor::{
     JAVA_LOG, MBeanSample, PluginMetric, has_java_loggers, mbean_samples, plugin_metrics, set_java_log_levels,
 };

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::messages::{FromHost, ToHost};
 use crate::process::Exit;
+use crate::records::EditedRecord;
 
 /// The frame type of a JSON message.
 const JSON: u8 = b'J';
@@ -22,7 +23,7 @@ const HEADER_BYTES: usize = 5;
 const MAX_FRAME_BYTES: usize = 1 << 30;
 const READ_BYTES: usize = 64 * 1024;
 /// How long to wait for the exit status after a connection breaks. The status arrives slightly later.
-const EXIT_STATUS_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const EXIT_STATUS_WAIT: Duration = Duration::from_secs(2);
 
 /// Why a connection to the plugin host process failed.
 #[derive(Debug, thiserror::Error)]
@@ -165,11 +166,18 @@ pub(crate) fn ask(
 /// # Errors
 /// When the connection has ended or the frame is malformed.
 pub(crate) fn read(stream: &mut impl io::Read) -> Result<Frame, LinkError> {
+    let mut fill = |buffer: &mut [u8]| {
+        stream.read_exact(buffer).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => LinkError::Ended,
+            _ => LinkError::Broken(error),
+        })
+    };
+
     let mut head = [0; HEADER_BYTES];
-    stream.read_exact(&mut head)?;
+    fill(&mut head)?;
     let (length, kind) = header(&head)?.ok_or(LinkError::Ended)?;
     let mut content = vec![0; length];
-    stream.read_exact(&mut content)?;
+    fill(&mut content)?;
     frame(kind, content.into())
 }
 
@@ -199,9 +207,15 @@ fn header(bytes: &[u8]) -> Result<Option<(usize, u8)>, LinkError> {
 fn message(content: &[u8]) -> Result<FromHost, LinkError> {
     let malformed = |what: &str| LinkError::Malformed(format!("a message {what}"));
     // Parse to a `Value` first: a tagged enum cannot deserialize arbitrary-precision numbers directly from text.
-    let value: serde_json::Value =
+    let mut value: serde_json::Value =
         serde_json::from_slice(content).map_err(|_| malformed("that is not JSON"))?;
     let kind = value["type"].as_str().unwrap_or("none").to_owned();
+    // Bypass the tagged enum, which cannot buffer integers of more than 64 bits.
+    if kind == "applied" {
+        let record = value.get_mut("record").map(serde_json::Value::take);
+        let record = record.ok_or_else(|| malformed("of type `applied` without `record`"))?;
+        return Ok(FromHost::Applied(EditedRecord(record)));
+    }
     FromHost::deserialize(value).map_err(|_| malformed(&format!("of type `{kind}` that cannot be read")))
 }
 

@@ -10,6 +10,7 @@ use towpath_plugin_catalog::POLL_AHEAD;
 use towpath_types::missing_class::LoadFailures;
 use towpath_types::previous_release::BEHAVIOR_VERSION;
 
+use crate::records::{EditedRecord, PlainPartRecord, PlainSinkRecord};
 use crate::stages::messages::{DescribedStage, PipelineLink};
 
 /// The protocol version. A host with a different version rejects the connection.
@@ -131,6 +132,14 @@ pub(crate) enum ToHost<'a> {
         wanted: PluginSpec<'a>,
         kind: HostedKind,
     },
+    /// A record as JSON, for a transformation that does not read the binary format.
+    Apply {
+        record: PlainPartRecord<'a>,
+    },
+    /// Like `Apply`, but for a predicate.
+    Test {
+        record: PlainPartRecord<'a>,
+    },
     /// Starts all transforms and converters of one task. Sent only to a host that reports `runs_stages`.
     StartStages {
         #[serde(flatten)]
@@ -157,7 +166,7 @@ pub(crate) enum ToHost<'a> {
     },
     /// Records as JSON, for a sink that does not read the binary format.
     Put {
-        records: Vec<crate::records::PlainSinkRecord<'a>>,
+        records: Vec<PlainSinkRecord<'a>>,
     },
     GroupMetadata {
         group_id: String,
@@ -269,6 +278,9 @@ pub(crate) enum FromHost {
         values: Config,
         ttl_ms: Option<u64>,
     },
+    /// The response to `Apply`. The `link` module reads it.
+    #[serde(skip)]
+    Applied(EditedRecord),
     /// The response of a predicate: one result per record.
     Tested {
         results: Vec<bool>,
@@ -325,8 +337,10 @@ pub(crate) struct Started {
     pub(crate) follows_commits: bool,
     /// For a source task: whether a new task returns every record after the stored offsets again.
     pub(crate) can_replay: bool,
-    /// For a sink task: whether it wants records as JSON.
+    /// For a sink task, transformation or predicate: whether it wants records as JSON.
     pub(crate) json_records: bool,
+    /// For a transformation with `json_records`: the schemas of the fields that it adds, retypes or removes, by path.
+    pub(crate) schemas: serde_json::Map<String, serde_json::Value>,
     /// For a sink task: whether it expects [`SinkCalls::KafkaConnect`](towpath_connect::sink::SinkCalls).
     pub(crate) kafka_connect_calls: bool,
 }

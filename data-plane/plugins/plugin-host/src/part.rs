@@ -1,6 +1,8 @@
 //! Transformations, predicates and converters that run in the plugin host process, with one blocking round trip per
 //! record. Most Java plugins are run in batches by the `stages` module instead.
 
+mod session;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,19 +10,16 @@ use towpath_connect::converter::RawHeader;
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{
     ConfigMap, ConnectRecord, ConnectorError, Converter, HeaderConverter, Predicate, Result, SchemaAndValue,
-    SchemaRef, SinkRecord, TimestampType, Transform, Value,
+    SchemaRef, Transform, Value,
 };
+use tracing::{error, warn};
 
+use self::session::{RequestError, Session};
 use crate::HostedPlugin;
 use crate::failure;
-use crate::link::{self, Frame, LinkError};
-use crate::messages::{FromHost, HostedKind, PluginSpec, ToHost};
-use crate::records::SinkRecordWriter;
-use crate::round_trip::{RoundTrips, crashes_again, unreachable_process};
-
-/// The offset and partition sent for a record that does not come from Kafka.
-const NO_OFFSET: i64 = -1;
-const NO_PARTITION: i32 = -1;
+use crate::messages::{HostedKind, PluginSpec};
+use crate::process::Host;
+use crate::round_trip::{fails_again, unreachable_process};
 
 /// A transformation, predicate or converter instance of one task.
 #[derive(Debug)]
@@ -28,8 +27,11 @@ pub(crate) struct Part {
     plugin: HostedPlugin,
     kind: HostedKind,
     config: ConfigMap,
-    /// The connection to the process. `None` after the process has exited; the next call restarts it.
-    running: Option<RoundTrips>,
+    /// `None` after the connection has broken; the next request opens a new one.
+    session: Option<Session>,
+    /// Whether the plugin has accepted its configuration once.
+    has_started: bool,
+    has_logged_stack: bool,
 }
 
 impl Part {
@@ -38,82 +40,119 @@ impl Part {
             plugin: plugin.current(),
             kind,
             config: config.clone(),
-            running: None,
+            session: None,
+            has_started: false,
+            has_logged_stack: false,
         };
-        part.running = Some(part.run()?);
+        part.request(|_| Ok(()))?;
+        part.has_started = true;
         Ok(part)
     }
 
-    fn run(&self) -> Result<RoundTrips> {
-        let mut running = RoundTrips::open(&self.plugin.host, SinkRecordWriter::default())?;
-        let first = ToHost::StartPart {
-            wanted: PluginSpec::new(&self.plugin, &self.plugin.class, &self.config),
-            kind: self.kind,
-        };
-        link::put_message(&mut running.outgoing, &first);
-        match running.exchange().map_err(|cause| unreachable_process(&cause))? {
-            Frame::Message(FromHost::Started(_)) => Ok(running),
-            Frame::Message(FromHost::Error(thrown)) => Err(failure::thrown(thrown)),
-            other => Err(failure::unexpected(&other)),
-        }
-    }
+    /// Runs a request, and repeats it once if the connection breaks.
+    fn request<T>(&mut self, request: impl Fn(&mut Session) -> Result<T, RequestError>) -> Result<T> {
+        let shared = Arc::clone(&self.plugin.host);
+        let mut outcome = self.attempt(&shared, &request);
 
-    /// Sends a record and returns the response. If the process has exited, retries once with a new process.
-    fn ask(&mut self, record: &SinkRecord) -> Result<Frame> {
-        let answer = match self.running.as_mut().map(|running| send(running, record)) {
-            Some(Ok(answer)) => answer,
-            Some(Err(_)) | None => {
-                self.running = None;
-                // Map a failure to restart or resend to an error that cannot be tolerated, because the record is not at
-                // fault and must not be skipped.
-                let mut running = self.run().map_err(|cause| unreachable_process(&cause))?;
-                let answer = send(&mut running, record).map_err(crashes_again)?;
-                self.running = Some(running);
-                answer
+        if matches!(outcome, Err(RequestError::Link(_))) {
+            outcome = if shared.is_java() {
+                self.attempt(&shared, &request)
+            } else {
+                self.attempt_isolated(&request)
+            };
+        }
+
+        outcome.map_err(|error| match error {
+            RequestError::Link(cause) => fails_again(cause),
+            RequestError::Thrown(thrown) => {
+                self.log_stack(thrown.stack.as_deref());
+                failure::thrown(thrown)
             }
+            RequestError::Other(error) => error,
+        })
+    }
+
+    fn attempt<T>(
+        &mut self,
+        host: &Host,
+        request: &impl Fn(&mut Session) -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
+        let mut session = match self.session.take() {
+            Some(session) => session,
+            None => self.connect(host)?,
         };
-        match answer {
-            Frame::Message(FromHost::Error(thrown)) => Err(failure::thrown(thrown)),
-            answer => Ok(answer),
+        let outcome = request(&mut session);
+        if !matches!(outcome, Err(RequestError::Link(_))) {
+            self.session = Some(session);
         }
+        outcome
     }
 
-    /// Returns the processed record, or `None` if it was dropped.
-    fn changed(&mut self, record: &SinkRecord) -> Result<Option<ConnectRecord>> {
-        match self.ask(record)? {
-            Frame::Records(bytes) => {
-                let running = self.running.as_mut();
-                let reader = running.map(|running| &mut running.reader);
-                let records = reader.map_or(Ok(Vec::new()), |reader| reader.read(bytes))?;
-                Ok(records.into_iter().next().map(|source| source.record))
+    /// Runs a request in a temporary process, and logs what that process prints if it fails. The shared process has
+    /// printed the same traceback, but its output may also contain the records of other connectors.
+    fn attempt_isolated<T>(
+        &mut self,
+        request: &impl Fn(&mut Session) -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
+        let host = self.plugin.host.isolated();
+        let outcome = self.attempt(&host, request);
+        self.session = None;
+
+        if matches!(outcome, Err(RequestError::Link(_)))
+            && let Some(output) = host.last_output()
+        {
+            error!(
+                class = &*self.plugin.class,
+                "the plugin failed, and printed:\n{output}"
+            );
+        }
+        outcome
+    }
+
+    fn connect(&self, host: &Host) -> Result<Session, RequestError> {
+        let wanted = PluginSpec::new(&self.plugin, &self.plugin.class, &self.config);
+        // Turn a failed restart into an error that cannot be tolerated, because the record is not at fault.
+        Session::start(host, wanted, self.kind).map_err(|error| match error {
+            RequestError::Thrown(thrown) if self.has_started => {
+                unreachable_process(&failure::thrown(thrown)).into()
             }
-            other => Err(failure::unexpected(&other)),
+            error => error,
+        })
+    }
+
+    /// Logs the stack trace of the first error only, so that tolerated errors do not flood the log. As in Kafka Connect,
+    /// a Java plugin's errors are left to `errors.log.enable`.
+    fn log_stack(&mut self, stack: Option<&str>) {
+        if let Some(stack) = stack
+            && !self.has_logged_stack
+            && !self.plugin.host.is_java()
+        {
+            warn!(
+                class = &*self.plugin.class,
+                "the plugin's first error:\n{}",
+                stack.trim_end()
+            );
+            self.has_logged_stack = true;
         }
     }
 
-    fn convert(&mut self, record: ConnectRecord, offset: i64) -> Result<ConnectRecord> {
-        let converted = self.changed(&sink_record(record, offset))?;
+    fn convert(&mut self, record: &ConnectRecord, origin: RecordOrigin) -> Result<ConnectRecord> {
+        let converted = self.request(|session| session.apply(record, origin))?;
         converted.ok_or_else(|| ConnectorError::bug("a converter has not converted a value"))
     }
 
-    fn bytes_of(&mut self, record: ConnectRecord) -> Result<Option<Bytes>> {
-        bytes_in(&self.convert(record, NO_OFFSET)?.value)
+    fn bytes_of(&mut self, record: &ConnectRecord) -> Result<Option<Bytes>> {
+        bytes_in(&self.convert(record, RecordOrigin::Source)?.value)
     }
 
     fn value_of_bytes(&mut self, mut record: ConnectRecord, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         record.value = bytes.map_or(Value::Null, |bytes| Value::Bytes(bytes.clone()));
-        let converted = self.convert(record, 0)?;
+        let converted = self.convert(&record, RecordOrigin::Sink { offset: 0 })?;
         Ok(SchemaAndValue {
             schema: converted.value_schema,
             value: converted.value,
         })
     }
-}
-
-fn send(running: &mut RoundTrips, record: &SinkRecord) -> Result<Frame, LinkError> {
-    let RoundTrips { writer, outgoing, .. } = running;
-    link::put_records(outgoing, |target| writer.write(std::iter::once(record), target));
-    running.exchange()
 }
 
 fn bytes_in(value: &Value) -> Result<Option<Bytes>> {
@@ -135,34 +174,19 @@ fn with_headers(mut record: ConnectRecord, headers: &[RawHeader]) -> ConnectReco
     record
 }
 
-fn sink_record(record: ConnectRecord, offset: i64) -> SinkRecord {
-    let partition = record.partition.unwrap_or(NO_PARTITION);
-    SinkRecord::new(record, partition, offset, TimestampType::CreateTime)
-}
-
-fn offset_of(origin: RecordOrigin) -> i64 {
-    match origin {
-        RecordOrigin::Source => NO_OFFSET,
-        RecordOrigin::Sink { offset } => offset,
-    }
-}
-
 fn value_of(topic: &str, schema: Option<&SchemaRef>, value: &Value) -> ConnectRecord {
     ConnectRecord::of_value(topic.into(), schema.cloned(), value.clone())
 }
 
 impl Transform for Part {
     fn apply(&mut self, record: ConnectRecord, origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
-        self.changed(&sink_record(record, offset_of(origin)))
+        self.request(|session| session.apply(&record, origin))
     }
 }
 
 impl Predicate for Part {
     fn test(&mut self, record: &ConnectRecord) -> Result<bool> {
-        match self.ask(&sink_record(record.clone(), NO_OFFSET))? {
-            Frame::Message(FromHost::Tested { results }) => Ok(results.first().copied().unwrap_or_default()),
-            other => Err(failure::unexpected(&other)),
-        }
+        self.request(|session| session.test(record))
     }
 }
 
@@ -173,7 +197,7 @@ impl Converter for Part {
         schema: Option<&SchemaRef>,
         value: &Value,
     ) -> Result<Option<Bytes>> {
-        self.bytes_of(value_of(topic, schema, value))
+        self.bytes_of(&value_of(topic, schema, value))
     }
 
     fn to_connect(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
@@ -187,7 +211,8 @@ impl Converter for Part {
         schema: Option<&SchemaRef>,
         value: &Value,
     ) -> Result<Option<Bytes>> {
-        let converted = self.convert(with_headers(value_of(topic, schema, value), headers), NO_OFFSET)?;
+        let record = with_headers(value_of(topic, schema, value), headers);
+        let converted = self.convert(&record, RecordOrigin::Source)?;
         // Keep the existing headers if none came back, as happens with a converter that ignores headers.
         if !converted.headers.is_empty() {
             headers.clear();
@@ -218,7 +243,7 @@ impl HeaderConverter for Part {
     ) -> Result<Option<Bytes>> {
         let mut record = value_of(topic, schema, value);
         record.key = Value::string(header);
-        self.bytes_of(record)
+        self.bytes_of(&record)
     }
 
     fn to_connect_header(

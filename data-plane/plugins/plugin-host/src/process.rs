@@ -28,7 +28,7 @@ pub(crate) use self::exit::Exit;
 use self::ports::PortLease;
 pub(crate) use self::ports::opens_port;
 use self::running::Listed;
-use crate::blocking::run_blocking;
+use crate::blocking::{block_on, run_blocking};
 use crate::failure;
 use crate::link::{self, Frame, Link, LinkError};
 use crate::manifest::files;
@@ -218,6 +218,21 @@ impl Host {
         })
     }
 
+    /// Whether this is the Java host. Only the programs of other languages have a folder.
+    pub(crate) fn is_java(&self) -> bool {
+        self.program.folder.is_none()
+    }
+
+    /// Returns a host with a separate process for the same program. The process exits when that host is dropped.
+    pub(crate) fn isolated(&self) -> Self {
+        Self::new(self.program.clone())
+    }
+
+    /// Returns the last lines that the process has printed. Returns `None` while it is starting.
+    pub(crate) fn last_output(&self) -> Option<String> {
+        self.running.try_lock().ok()?.as_ref()?.exit.last_output()
+    }
+
     /// Starts the process unless it is running.
     ///
     /// # Errors
@@ -264,26 +279,19 @@ impl Host {
     ///
     /// # Errors
     /// The same as [`Host::open`].
-    pub(crate) fn open_blocking(&self) -> Result<UnixStream> {
-        // Start the process on a new thread, because `block_on` would panic if the current thread is inside a runtime.
-        let process = std::thread::scope(|scope| {
-            let started = scope.spawn(|| {
-                let runtime = tokio::runtime::Builder::new_current_thread().build();
-                runtime.map_err(failure::unreachable)?.block_on(self.process())
-            });
-            run_blocking(|| started.join())
-                .map_err(|_panicked| ConnectorError::bug("the start of a process panicked"))?
-        })?;
-        UnixStream::connect(process.folder.socket()).map_err(failure::unreachable)
+    pub(crate) fn open_blocking(&self) -> Result<(UnixStream, Exit)> {
+        let process = block_on(self.process()).map_err(failure::unreachable)??;
+        let stream = UnixStream::connect(process.folder.socket()).map_err(failure::unreachable)?;
+        Ok((stream, process.exit.clone()))
     }
 
     async fn process(&self) -> Result<Arc<Process>> {
         let mut running = self.running.lock().await;
         if let Some(process) = &*running {
             match process.exit.reason() {
-                Some(how) => warn!(how, "the process for Java plugins has ended; starting a new one"),
+                Some(how) => warn!(how, "the plugin host process has ended; starting a new one"),
                 None if process.folder.socket().exists() => return Ok(Arc::clone(process)),
-                None => warn!("the socket for Java plugins was deleted; their process is replaced"),
+                None => warn!("the socket of the plugin host process was deleted; replacing the process"),
             }
         }
         // Drop the previous process first, to release its ports.
@@ -295,7 +303,7 @@ impl Host {
             .map_err(failure::unreachable)?;
         process._ports = ports;
         process._listed = Some(Listed::new(process.pid, self.connector.clone()));
-        info!("the process for Java plugins runs");
+        info!("the plugin host process has started");
         let process = Arc::new(process);
         *running = Some(Arc::clone(&process));
         Ok(process)
@@ -365,7 +373,7 @@ impl Process {
 
         let plugins = handshake(stream, program).map_err(|problem| HostError::Answer {
             program: name.to_owned(),
-            problem: process.exit.reason().unwrap_or_else(|| problem.to_string()),
+            problem: process.exit.explain(problem).to_string(),
         })?;
         if let Some(limit) = program.stuck_after {
             monitor::start(&process.folder.socket(), process.exit.clone(), limit).map_err(failed)?;

@@ -37,7 +37,7 @@ impl HostedConfigProvider {
     }
 
     fn run(&self) -> Result<UnixStream> {
-        let mut stream = self.plugin.host.open_blocking()?;
+        let (mut stream, _exit) = self.plugin.host.open_blocking()?;
         let wanted = PluginSpec::new(&self.plugin, &self.plugin.class, &self.params);
         match link::ask(&mut stream, &ToHost::StartConfigProvider(wanted)).map_err(failure::unreachable)? {
             Frame::Message(FromHost::Started(_)) => Ok(stream),

@@ -1,11 +1,13 @@
 //! The binary record format between the worker and a host. A schema is sent once and referenced by number afterwards.
 //! Values are tagged, and a struct's values are in field order. `docs/reference/plugin-protocol.md` specifies the format.
 
+mod edited;
 mod plain;
 mod read;
 mod write;
 
-pub(crate) use plain::{PlainRecords, PlainSinkRecord, PlainWriter};
+pub(crate) use edited::{EditedRecord, EditedRecords, PlainPartRecord};
+pub(crate) use plain::{PlainRecords, PlainSinkRecord};
 pub(crate) use read::SourceRecordReader;
 pub(crate) use write::SinkRecordWriter;
 

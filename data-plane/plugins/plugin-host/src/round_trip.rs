@@ -8,12 +8,13 @@ use towpath_connect::{ConnectorError, Result};
 
 use crate::blocking::YieldingStream;
 use crate::link::{self, Frame, LinkError};
-use crate::process::Host;
+use crate::process::{Exit, Host};
 use crate::records::{SinkRecordWriter, SourceRecordReader};
 
 #[derive(Debug)]
 pub(crate) struct RoundTrips {
     stream: YieldingStream,
+    exit: Exit,
     pub(crate) writer: SinkRecordWriter,
     pub(crate) reader: SourceRecordReader,
     /// The frames that the next exchange sends.
@@ -22,11 +23,12 @@ pub(crate) struct RoundTrips {
 
 impl RoundTrips {
     pub(crate) fn open(host: &Host, writer: SinkRecordWriter) -> Result<Self> {
-        let stream = host
+        let (stream, exit) = host
             .open_blocking()
             .map_err(|cause| unreachable_process(&cause))?;
         Ok(Self {
             stream: YieldingStream::new(stream).map_err(|cause| unreachable_process(&cause))?,
+            exit,
             writer,
             reader: SourceRecordReader::default(),
             outgoing: BytesMut::new(),
@@ -35,6 +37,10 @@ impl RoundTrips {
 
     /// Sends the queued frames, if any, and returns the next frame.
     pub(crate) fn exchange(&mut self) -> Result<Frame, LinkError> {
+        self.write_and_read().map_err(|error| self.exit.explain(error))
+    }
+
+    fn write_and_read(&mut self) -> Result<Frame, LinkError> {
         self.stream.write_all(&self.outgoing)?;
         self.outgoing.clear();
         link::read(&mut self.stream)
@@ -48,8 +54,17 @@ pub(crate) fn unreachable_process(cause: &(dyn std::error::Error + Send + Sync +
         .with_source(Interruption(Chain(cause).to_string()))
 }
 
-/// The error for a new process that exited on the same request as the previous one.
-pub(crate) fn crashes_again(cause: LinkError) -> ConnectorError {
-    ConnectorError::bug("the process that runs the plugin exited twice on the same request")
-        .with_source(cause)
+/// The error for a request that has failed on a second connection too.
+pub(crate) fn fails_again(cause: LinkError) -> ConnectorError {
+    let message = match cause {
+        LinkError::Exited(_) => {
+            "the process that runs the plugin exited on a request that had already failed once; `kcctl logs` may show why"
+        }
+        LinkError::Ended | LinkError::Broken(_) => {
+            "the plugin closed its connection instead of responding, also when the request was repeated; `kcctl logs` \
+             may show why"
+        }
+        LinkError::Malformed(_) => "the plugin's response is invalid, also when the request was repeated",
+    };
+    ConnectorError::bug(message).with_source(cause)
 }

@@ -15,7 +15,7 @@ use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{Frame, Link};
 use crate::messages::{FromHost, PartitionOffset, PluginSpec, ToHost, named, partition};
-use crate::records::{PlainWriter, SinkRecordWriter};
+use crate::records::{PlainSinkRecord, SinkRecordWriter};
 use crate::stages::messages::PipelineLink;
 
 /// Marks a connector as a sink.
@@ -32,8 +32,8 @@ struct Running {
     link: Link,
     context: SinkTaskContext,
     records: SinkRecordWriter,
-    /// The JSON encoder, if the task wants records as JSON rather than in the binary format.
-    plain: Option<PlainWriter>,
+    /// Whether the task wants records as JSON rather than in the binary format.
+    wants_json: bool,
     calls: SinkCalls,
     reports: Reports,
     /// Whether `pre_commit` is in progress.
@@ -171,14 +171,14 @@ impl SinkTask for HostedSinkTask {
                 Some(_) => SinkRecordWriter::with_held_numbers(),
                 None => SinkRecordWriter::default(),
             },
-            plain: None,
+            wants_json: false,
             calls: SinkCalls::Native,
             is_committing: false,
         };
 
         match running.answer().await? {
             FromHost::Started(started) => {
-                running.plain = started.json_records.then(PlainWriter::new).transpose()?;
+                running.wants_json = started.json_records;
                 if started.kafka_connect_calls {
                     running.calls = SinkCalls::KafkaConnect;
                 }
@@ -200,8 +200,8 @@ impl SinkTask for HostedSinkTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let running = self.running()?;
         running.reports.keep_originals(records);
-        if let Some(plain) = &mut running.plain {
-            let records = records.iter().map(|record| plain.record(record));
+        if running.wants_json {
+            let records = records.iter().map(PlainSinkRecord::new);
             let records = records.collect::<Result<_>>()?;
             running.link.send(&ToHost::Put { records });
         } else {

@@ -15,7 +15,7 @@ use self::messages::{DescribedStage, PipelineLink};
 use crate::link::{self, Frame, LinkError};
 use crate::messages::{FromHost, HostedKind, PluginSpec, Thrown, ToHost};
 use crate::records::SinkRecordWriter;
-use crate::round_trip::{RoundTrips, crashes_again, unreachable_process};
+use crate::round_trip::{RoundTrips, fails_again, unreachable_process};
 use crate::sink::HostedSinkTask;
 use crate::source::HostedSourceTask;
 use crate::{HostedPlugin, failure};
@@ -180,7 +180,7 @@ impl HostedStages for JvmStages {
             Ok(results) => Ok(results),
             Err(cause) if self.java_task.is_some() || self.has_held => Err(unreachable_process(&cause)),
             // No record was lost with the JVM, so retry the batch once in a new JVM.
-            Err(_) => self.request(stage, records)?.map_err(crashes_again),
+            Err(_) => self.request(stage, records)?.map_err(fails_again),
         }
     }
 

@@ -47,6 +47,7 @@ mod replicate;
 mod rest;
 mod rest_compatibility;
 mod runs;
+mod script_transforms;
 mod secrets;
 mod security;
 mod sequence_load;

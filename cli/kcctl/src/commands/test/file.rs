@@ -19,6 +19,9 @@ pub(super) struct TestFile {
     #[serde(default)]
     config: ConnectorConfig,
     worker: Option<PathBuf>,
+    /// The folders of plugins in other languages.
+    #[serde(default)]
+    plugins: Vec<PathBuf>,
     #[serde(rename = "type")]
     kind: Option<Kind>,
     pub(super) cases: Vec<Case>,
@@ -73,6 +76,7 @@ impl TestFile {
                 .filter_map(|(key, value)| Some((key, value?)))
                 .collect(),
             worker: worker.transpose()?.unwrap_or_default(),
+            plugins: self.plugins.iter().map(|path| folder.join(path)).collect(),
             kind: self.kind,
             records: self.cases.iter().map(|case| &case.input).collect(),
         })

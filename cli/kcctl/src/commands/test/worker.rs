@@ -16,6 +16,7 @@ const PROGRAM: &str = "towpath-worker";
 pub(super) struct Request<'a> {
     pub(super) config: Vec<(String, String)>,
     pub(super) worker: Vec<(String, String)>,
+    pub(super) plugins: Vec<PathBuf>,
     pub(super) kind: Option<Kind>,
     pub(super) records: Vec<&'a Value>,
 }

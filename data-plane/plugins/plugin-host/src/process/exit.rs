@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::log;
+use super::log::{self, Tail};
+use crate::blocking::block_on;
+use crate::link::{EXIT_STATUS_WAIT, LinkError};
 
 /// A handle for the exit of a process. Clones watch the same process.
 #[derive(Clone, Debug)]
@@ -16,6 +18,7 @@ pub(crate) struct Exit {
     reason: watch::Sender<Option<String>>,
     /// The child process. A std mutex: held to kill the process, or to reap it once its output has ended.
     child: Arc<Mutex<Child>>,
+    tail: Arc<Tail>,
 }
 
 impl Exit {
@@ -24,11 +27,12 @@ impl Exit {
         let exit = Self {
             reason: watch::Sender::new(None),
             child: Arc::new(Mutex::new(child)),
+            tail: Arc::default(),
         };
 
         let watched = exit.clone();
         let watch = move || {
-            let exit_reason = log::forward(output);
+            let exit_reason = log::forward(output, &watched.tail);
             let status = watched
                 .child
                 .lock()
@@ -61,6 +65,23 @@ impl Exit {
         // This cannot fail, because `self` holds a sender.
         self.reason.subscribe().wait_for(Option::is_some).await.ok();
         self.reason().unwrap_or_default()
+    }
+
+    /// Replaces the error of a broken connection with the exit reason, if the process exits. Blocks briefly, which also
+    /// gives a process that keeps running the time to print its error.
+    pub(crate) fn explain(&self, error: LinkError) -> LinkError {
+        if !matches!(error, LinkError::Ended | LinkError::Broken(_)) {
+            return error;
+        }
+        match block_on(async { tokio::time::timeout(EXIT_STATUS_WAIT, self.wait()).await }) {
+            Ok(Ok(reason)) => LinkError::Exited(reason),
+            Ok(Err(_)) | Err(_) => error,
+        }
+    }
+
+    /// Returns the last lines that the process has printed, other than JSON log lines.
+    pub(super) fn last_output(&self) -> Option<String> {
+        self.tail.text()
     }
 
     pub(super) fn kill(&self, reason: String) {

@@ -3,6 +3,7 @@
 //! names the connector.
 
 use std::io::{BufRead, BufReader, Read};
+use std::sync::{Mutex, PoisonError};
 
 use serde::Deserialize;
 use tracing::{Level, debug, error, info, trace, warn};
@@ -11,6 +12,8 @@ use super::monitor::JAVA_LOG;
 
 /// The maximum size of one log entry. Longer entries are truncated.
 const MAX_BYTES: usize = 16 * 1024;
+/// The size of a [`Tail`]. It fits into one line of `kcctl logs`.
+const TAIL_BYTES: usize = 3 * 1024;
 /// The prefix of the exit reason that a JVM prints.
 const EXIT_REASON_PREFIX: &str = "Terminating due to ";
 
@@ -48,8 +51,38 @@ struct Entry {
     text: String,
 }
 
+/// The end of a process's unstructured output. A std mutex: never held across an await.
+#[derive(Default)]
+pub(super) struct Tail(Mutex<String>);
+
+impl Tail {
+    pub(super) fn text(&self) -> Option<String> {
+        let text = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        (!text.is_empty()).then(|| text.trim_end().to_owned())
+    }
+
+    /// Appends a line. Only whole lines are discarded, because a part of a secret would not be masked.
+    fn push(&self, line: &str) {
+        let mut text = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        text.push_str(if line.len() < TAIL_BYTES { line } else { "…" });
+        text.push('\n');
+        while text.len() > TAIL_BYTES
+            && let Some(end) = text.find('\n')
+        {
+            text.drain(..=end);
+        }
+    }
+}
+
+/// Omits the text, which may contain records and secrets.
+impl std::fmt::Debug for Tail {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Tail")
+    }
+}
+
 /// Logs `output` until it is closed. Returns the exit reason if the process printed one.
-pub(super) fn forward(output: impl Read) -> Option<String> {
+pub(super) fn forward(output: impl Read, tail: &Tail) -> Option<String> {
     let mut exit_reason = None;
     let mut reader = BufReader::new(output);
     let mut last: Option<Entry> = None;
@@ -70,6 +103,7 @@ pub(super) fn forward(output: impl Read) -> Option<String> {
             continue;
         }
 
+        tail.push(text);
         if let Some((_, reason)) = text.split_once(EXIT_REASON_PREFIX) {
             exit_reason = Some(reason.to_owned());
         }
@@ -127,6 +161,19 @@ fn write(Entry { level, thread, text }: &Entry) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tail_keeps_the_last_whole_lines_of_plain_output() {
+        let long = "x".repeat(TAIL_BYTES);
+        let json = r#"{"level": "INFO", "logger": "a", "text": "b"}"#;
+        let output = format!("{}{long}\n{json}\nKeyError\n", "early line\n".repeat(TAIL_BYTES));
+
+        let tail = Tail::default();
+        forward(output.as_bytes(), &tail);
+        let text = tail.text().unwrap();
+        assert!(text.len() <= TAIL_BYTES);
+        assert!(text.starts_with("early line\n") && text.ends_with("early line\n…\nKeyError"));
+    }
 
     #[test]
     fn host_log_line_is_parsed_only_if_it_has_a_thread_and_level() {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Serialize;
-use towpath_builtins::converters::JsonConverter;
+use serde_json::Value as Json;
+use towpath_connect::data::logical;
 use towpath_connect::{
-    ConnectRecord, ConnectorError, Converter, ConverterRole, Map, OffsetMap, Result, SchemaRef, SinkRecord,
-    SourceRecord, Value,
+    ConnectRecord, ConnectorError, Map, OffsetMap, Result, SchemaRef, SinkRecord, SourceRecord, Type, Value,
 };
 
 use crate::messages::PlainRecord;
@@ -34,8 +35,7 @@ impl PlainRecords {
 }
 
 /// Converts JSON the way `JsonConverter` does without a schema.
-fn value(json: serde_json::Value) -> Value {
-    use serde_json::Value as Json;
+pub(super) fn value(json: Json) -> Value {
     match json {
         Json::Null => Value::Null,
         Json::Bool(flag) => Value::Boolean(flag),
@@ -61,9 +61,9 @@ pub(crate) struct PlainSinkRecord<'a> {
     partition: i32,
     offset: i64,
     timestamp: Option<i64>,
-    key: serde_json::Value,
-    value: serde_json::Value,
-    headers: Vec<(&'a str, serde_json::Value)>,
+    key: Json,
+    value: Json,
+    headers: Vec<(&'a str, Json)>,
 }
 
 /// Omits the record's contents, to keep them out of logs and errors.
@@ -75,39 +75,10 @@ impl std::fmt::Debug for PlainSinkRecord<'_> {
     }
 }
 
-/// Writes values as `JsonConverter` does without schemas.
-pub(crate) struct PlainWriter(Box<JsonConverter>);
-
-impl PlainWriter {
-    pub(crate) fn new() -> Result<Self> {
-        let config = [
-            ("schemas.enable", "false"),
-            ("decimal.format", "NUMERIC"),
-            ("replace.null.with.default", "false"),
-        ];
-        let converter = JsonConverter::new(&config.into_iter().collect(), ConverterRole::Value)?;
-        Ok(Self(Box::new(converter)))
-    }
-
-    pub(crate) fn record<'a>(&mut self, sink: &'a SinkRecord) -> Result<PlainSinkRecord<'a>> {
+impl<'a> PlainSinkRecord<'a> {
+    pub(crate) fn new(sink: &'a SinkRecord) -> Result<Self> {
         let record = &sink.record;
-        let mut json = |schema: Option<&SchemaRef>, value: &Value| {
-            let Some(text) = self.0.from_connect(&record.topic, schema, value)? else {
-                return Ok(serde_json::Value::Null);
-            };
-            serde_json::from_slice(&text).map_err(|cause| {
-                let topic = sink.original_topic();
-                let offset = sink.original_offset();
-                let what = format!("the record at offset {offset} of topic \"{topic}\" has no JSON form");
-                ConnectorError::data(what).with_source(cause)
-            })
-        };
-
-        let mut headers = Vec::new();
-        for header in record.headers.iter() {
-            headers.push((&*header.key, json(header.schema.as_ref(), &header.value)?));
-        }
-        Ok(PlainSinkRecord {
+        Ok(Self {
             topic: &record.topic,
             original_topic: sink.original_topic(),
             partition: sink.original_partition(),
@@ -115,7 +86,81 @@ impl PlainWriter {
             timestamp: record.timestamp,
             key: json(record.key_schema.as_ref(), &record.key)?,
             value: json(record.value_schema.as_ref(), &record.value)?,
-            headers,
+            headers: headers(record)?,
         })
+    }
+}
+
+pub(super) fn headers(record: &ConnectRecord) -> Result<Vec<(&str, Json)>> {
+    let headers = record.headers.iter();
+    headers
+        .map(|header| Ok((&*header.key, json(header.schema.as_ref(), &header.value)?)))
+        .collect()
+}
+
+/// Returns a value in the payload format of `JsonConverter`, with decimals as numbers and without defaults. Unlike the
+/// converter, it also accepts decimals and timestamps that have no schema.
+pub(super) fn json(schema: Option<&SchemaRef>, value: &Value) -> Result<Json> {
+    let inner = schema.and_then(|schema| schema.value_schema());
+    Ok(match value {
+        Value::Null => Json::Null,
+        Value::Int8(number) => (*number).into(),
+        Value::Int16(number) => (*number).into(),
+        Value::Int32(number) => (*number).into(),
+        Value::Int64(number) => (*number).into(),
+        Value::Float32(number) if number.is_finite() => (*number).into(),
+        Value::Float64(number) if number.is_finite() => (*number).into(),
+        Value::Float32(number) => non_finite_name(f64::from(*number)).into(),
+        Value::Float64(number) => non_finite_name(*number).into(),
+        Value::Boolean(flag) => (*flag).into(),
+        Value::String(text) => (&**text).into(),
+        Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes).into(),
+        Value::Decimal(number) => {
+            let parsed = number.to_string().parse();
+            Json::Number(parsed.map_err(|_| ConnectorError::data("a decimal has no JSON form"))?)
+        }
+        Value::Instant(millis) => match schema.and_then(|schema| schema.name()) {
+            Some(logical::DATE) => logical::date_to_days(*millis)?.into(),
+            _ => (*millis).into(),
+        },
+        Value::Array(elements) => {
+            let elements = elements.iter().map(|element| json(inner, element));
+            Json::Array(elements.collect::<Result<_>>()?)
+        }
+        Value::Map(map) if is_object(schema, map) => {
+            let members = map
+                .iter()
+                .map(|(key, value)| Ok((key.as_str().unwrap_or_default().to_owned(), json(inner, value)?)));
+            Json::Object(members.collect::<Result<_>>()?)
+        }
+        Value::Map(map) => {
+            let keys = schema.and_then(|schema| schema.key_schema());
+            let pairs = map
+                .iter()
+                .map(|(key, value)| Ok(Json::Array(vec![json(keys, key)?, json(inner, value)?])));
+            Json::Array(pairs.collect::<Result<_>>()?)
+        }
+        Value::Struct(parent) => {
+            let fields = parent.schema().fields().iter().zip(parent.values());
+            let members =
+                fields.map(|(field, value)| Ok((field.name.to_string(), json(Some(&field.schema), value)?)));
+            Json::Object(members.collect::<Result<_>>()?)
+        }
+    })
+}
+
+/// Whether a map is written as an object, rather than as a list of pairs.
+pub(super) fn is_object(schema: Option<&SchemaRef>, map: &Map) -> bool {
+    let keys = schema.and_then(|schema| schema.key_schema());
+    keys.is_none_or(|keys| keys.kind() == Type::String) && map.iter().all(|(key, _)| key.as_str().is_some())
+}
+
+fn non_finite_name(number: f64) -> &'static str {
+    if number.is_nan() {
+        "NaN"
+    } else if number > 0.0 {
+        "Infinity"
+    } else {
+        "-Infinity"
     }
 }

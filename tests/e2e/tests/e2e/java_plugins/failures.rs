@@ -73,7 +73,7 @@ async fn repeated_jvm_kills_lose_no_records_and_do_not_affect_native_connectors(
             let is_back = || async {
                 cluster
                     .logs()
-                    .matches("the process for Java plugins runs")
+                    .matches("the plugin host process has started")
                     .count()
                     > kill
             };
