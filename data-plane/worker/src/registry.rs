@@ -14,6 +14,7 @@ use crate::WorkerSettings;
 pub fn plugins() -> Vec<Plugin> {
     let mut all = towpath_builtins::plugins();
     all.extend(towpath_transforms::plugins());
+    all.extend(towpath_expressions::plugins());
     #[cfg(feature = "avro")]
     all.extend(towpath_avro::plugins());
     #[cfg(feature = "clickhouse")]

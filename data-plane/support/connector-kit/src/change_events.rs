@@ -51,6 +51,18 @@ pub fn row_schema_by_fields(schema: &SchemaRef) -> Option<&SchemaRef> {
     schema.field("op").map(|_| &row.schema)
 }
 
+/// Whether a value's schema name is that of Debezium's heartbeats, transaction records, schema changes or notifications.
+#[inline]
+pub fn is_bookkeeping(schema_name: &str) -> bool {
+    const ENDS: [&str; 4] = [
+        ".Heartbeat",
+        ".TransactionMetadataValue",
+        ".SchemaChangeValue",
+        ".Notification",
+    ];
+    schema_name.starts_with("io.debezium.") && ENDS.iter().any(|end| schema_name.ends_with(end))
+}
+
 /// Whether `schema` is the envelope of a MySQL or MariaDB source.
 pub fn is_from_mysql(schema: &SchemaRef) -> bool {
     let name = schema.field("source").and_then(|source| source.schema.name());

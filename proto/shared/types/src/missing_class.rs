@@ -50,7 +50,9 @@ pub fn install_advice(class: &str) -> Option<String> {
     if SCRIPTED.contains(&class) {
         return Some(
             "Run `towpath plugin install io.debezium:debezium-scripting` on each worker, which also installs Groovy. \
-             In Towpath's container image, set `ENABLE_DEBEZIUM_SCRIPTING=true` instead."
+             In Towpath's container image, set `ENABLE_DEBEZIUM_SCRIPTING=true` instead. To filter or route without \
+             a JVM, rewrite the script for the built-in transform `Compute`; to drop only deletes or updates, set the \
+             source's `skipped.operations`."
                 .to_owned(),
         );
     }

@@ -29,6 +29,8 @@ pub fn lacks_setting(class: &str, key: &str, value: &str) -> bool {
         _ if key.ends_with(".table.json.payload.empty.array.behavior") => {
             !value.eq_ignore_ascii_case("ignore")
         }
+        // The short names could mean a user's Java classes. Workers that lack a class reject it anyway.
+        _ if key.ends_with(".type") => value.starts_with("io.towpath.connect.transforms."),
         _ if key.ends_with(".json.array.elements.optional") => !value.eq_ignore_ascii_case("true"),
         _ => false,
     }

@@ -47,6 +47,18 @@ const COLUMN_LISTS: [&str; 4] = [
     "column.truncate.to.",
 ];
 
+/// The keys of the transform `Compute` that hold expressions or types, without the names of fields and headers.
+const EXPRESSION_KEYS: [&str; 8] = [
+    "keep.if",
+    "remove",
+    "schema.key",
+    "schema.value",
+    "set.header",
+    "set.key",
+    "set.topic",
+    "set.value",
+];
+
 /// Returns the key in lower case, with dots between its words.
 fn normalize(key: &str) -> String {
     key.to_ascii_lowercase().replace(['_', '-'], ".")
@@ -55,8 +67,8 @@ fn normalize(key: &str) -> String {
 /// Whether a key's value is almost certainly a secret. This is the narrowest test, for values that are masked wherever
 /// they occur in a message.
 pub fn is_password_key(key: &str) -> bool {
-    let key = normalize(key);
-    key.ends_with(TOKEN) || NAMES.iter().any(|name| key.ends_with(name))
+    let name = normalize(key);
+    (name.ends_with(TOKEN) || NAMES.iter().any(|word| name.ends_with(word))) && !is_expression_key(key)
 }
 
 /// Returns a regular expression for the lower-case keys that the web UI edits in a password field. It omits `HINTS`,
@@ -71,7 +83,33 @@ pub fn is_secret(key: &str, value: &str) -> bool {
     if COLUMN_LISTS.iter().any(|prefix| key.starts_with(prefix)) {
         return false;
     }
+    if is_expression_key(key) {
+        return string_literals(value).any(|literal| looks_secret(key, literal));
+    }
+    looks_secret(key, value)
+}
 
+/// Whether a key is one in which `Compute` or `Condition` takes an expression or a type. Its name may end with a field
+/// such as `password`, but only a string literal in its value can be a secret.
+fn is_expression_key(key: &str) -> bool {
+    let mut parts = key.splitn(3, '.');
+    match (parts.next(), parts.nth(1)) {
+        (Some("predicates"), Some(key)) => key == "condition",
+        (Some("transforms"), Some(key)) => EXPRESSION_KEYS.iter().any(|known| {
+            let rest = key.strip_prefix(known);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        }),
+        _ => false,
+    }
+}
+
+/// Returns the text between quotes. An escaped or nested quote only adds pieces.
+fn string_literals(expression: &str) -> impl Iterator<Item = &str> {
+    let quoted = |quote| expression.split(quote).skip(1).step_by(2);
+    quoted('\'').chain(quoted('"')).filter(|text| !text.is_empty())
+}
+
+fn looks_secret(key: &str, value: &str) -> bool {
     let key = normalize(key);
     let lower_case = value.to_ascii_lowercase();
     NAMES.iter().chain(&HINTS).any(|word| key.contains(word))
@@ -163,6 +201,24 @@ mod tests {
         }
         assert!(is_secret("connection.url", "jdbc:databricks://h;UID=token;PWD=x"));
         assert!(!is_secret("key.converter", "x"));
+    }
+
+    #[test]
+    fn only_a_literal_makes_an_expression_secret() {
+        for (key, expression, expected) in [
+            ("transforms.t.set.value.password", "hmac(value.password)", false),
+            ("transforms.t.schema.value.token", "int64", false),
+            ("transforms.t.remove", "value.password", false),
+            ("transforms.t.keep.if", "value.a.endsWith('@x.org') ? true : false", false),
+            ("predicates.p.condition", "has(value.password)", false),
+            ("transforms.t.set.header.Authorization", "'abc'", true),
+            ("transforms.t.set.value.url", "\"https://a:b@c\"", true),
+            ("transforms.t.hmac.secret", "abc", true),
+            ("transforms.t.set.password", "abc", true),
+        ] {
+            assert_eq!(is_secret(key, expression), expected, "{key}");
+        }
+        assert!(!is_password_key("transforms.t.set.value.password"));
     }
 
     #[test]

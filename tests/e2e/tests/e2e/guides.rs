@@ -89,7 +89,7 @@ guides! { connectors:
 
 guides! { data:
     transforms debezium_confluent_transforms testing_transforms schema_registry errors records offsets
-    transforms_in_other_languages
+    expressions transforms_in_other_languages
 }
 
 guides! { copy:

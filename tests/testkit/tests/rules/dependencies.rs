@@ -5,7 +5,7 @@ use crate::workspace::{Package, SCHEMA_REGISTRY, Workspace};
 mod examples;
 
 /// Heavy crates, and the only packages that may depend on them.
-const OWNERS: [(&str, &[&str]); 5] = [
+const OWNERS: [(&str, &[&str]); 6] = [
     // Benchmarks and tests observe Kafka independently of Towpath's client.
     (
         "rdkafka",
@@ -19,6 +19,7 @@ const OWNERS: [(&str, &[&str]); 5] = [
     ("rdkafka-sys", &["towpath-kafka", "towpath-librdkafka"]),
     ("openraft", &["towpath-raft"]),
     ("sled", &["towpath-raft"]),
+    ("cel", &["towpath-expressions"]),
     // The REST API, and the worker's admin port.
     ("axum", &["towpath-server", "towpath-worker"]),
 ];

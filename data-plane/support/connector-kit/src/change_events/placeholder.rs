@@ -55,6 +55,11 @@ impl Placeholder {
         }
     }
 
+    /// The form that it takes in a string field.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
     /// Whether a value is this placeholder, in any of its forms.
     #[inline]
     pub fn matches(&self, value: &Value) -> bool {

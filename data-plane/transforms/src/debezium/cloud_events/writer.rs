@@ -16,8 +16,6 @@ use super::named_schemas::{NamedSchemas, struct_of};
 use crate::debezium::envelope;
 
 const HEARTBEAT: &str = "io.debezium.connector.common.Heartbeat";
-/// The schema name suffixes of Debezium's records that hold no row data, other than heartbeats.
-const BOOKKEEPING: [&str; 3] = [".TransactionMetadataValue", ".SchemaChangeValue", ".Notification"];
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Record<'a> {
@@ -127,7 +125,7 @@ impl Writer {
             return Ok(Some(change));
         }
 
-        if name.starts_with("io.debezium.") && BOOKKEEPING.iter().any(|end| name.ends_with(end)) {
+        if towpath_connector_kit::change_events::is_bookkeeping(name) {
             if !std::mem::replace(&mut self.has_warned, true) {
                 tracing::warn!(
                     topic = record.topic,

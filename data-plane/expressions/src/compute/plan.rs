@@ -1,0 +1,275 @@
+//! Derives the output's schemas from the input's schemas and the configuration. It never sees a value.
+
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+
+use towpath_builtins::transforms::SchemaCache;
+use towpath_connect::data::logical;
+use towpath_connect::{ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Type};
+use towpath_connector_kit::change_events::row_schema_by_fields;
+
+use super::config::Assignment;
+use super::edit::is_container;
+use super::target::Target;
+use crate::expression::{Copied, Metadata};
+use crate::path::{Side, schema_at};
+
+/// Stands for a missing schema in the caches.
+static NO_SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
+    let named = SchemaBuilder::new_struct().name("no schema").build();
+    named.expect("an empty struct is valid")
+});
+static TIMESTAMP: LazyLock<SchemaRef> = LazyLock::new(|| {
+    logical::timestamp()
+        .optional()
+        .build()
+        .expect("it has no default")
+});
+
+/// The plans for one value schema, by key schema. Equal value schemas share them. A std mutex: never contended.
+type ByKey = Arc<Mutex<SchemaCache<Arc<Plan>>>>;
+
+#[derive(Debug, Default)]
+pub(super) struct Plans(SchemaCache<ByKey>);
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// One for each assignment.
+    pub(super) slots: Vec<Slot>,
+    /// The schemas of the key and the value after all assignments.
+    assigned: Schemas,
+    /// For each removal, the schema of its side afterwards.
+    pub(super) after_removals: Vec<Option<SchemaRef>>,
+}
+
+/// The type of an assignment's target.
+#[derive(Debug)]
+pub(super) struct Slot {
+    pub(super) schema: Option<SchemaRef>,
+    /// Whether the record has no schema there, so that `schema` only converts the result.
+    pub(super) is_schemaless: bool,
+    /// Whether the expression is a path whose stored value fits as it is.
+    pub(super) is_copy: bool,
+}
+
+/// The schemas of the key and the value, by [`Side`].
+type Schemas = [Option<SchemaRef>; 2];
+
+impl Plans {
+    pub(super) fn get(
+        &mut self,
+        record: &ConnectRecord,
+        assignments: &[Arc<Assignment>],
+        removals: &[Target],
+    ) -> Result<Arc<Plan>> {
+        let [key, value] = [Side::Key, Side::Value].map(|side| side.schema(record).unwrap_or(&NO_SCHEMA));
+        let by_key = self.0.get_or_make(value, |_| Ok(ByKey::default()))?;
+        let mut by_key = by_key.lock().unwrap_or_else(PoisonError::into_inner);
+        let make = |_: &SchemaRef| {
+            Plan::new(
+                &[record.key_schema.clone(), record.value_schema.clone()],
+                assignments,
+                removals,
+            )
+        };
+        by_key.get_or_make(key, |key| make(key).map(Arc::new)).cloned()
+    }
+}
+
+impl Slot {
+    pub(super) fn is_optional(&self) -> bool {
+        self.schema.as_ref().is_none_or(|schema| schema.is_optional())
+    }
+}
+
+impl Plan {
+    fn new(input: &Schemas, assignments: &[Arc<Assignment>], removals: &[Target]) -> Result<Self> {
+        let mut schemas = input.clone();
+        let sets_key_field = |one: &Arc<Assignment>| matches!(&one.target, Target::Field(Side::Key, names) if !names.is_empty());
+        if assignments.iter().any(sets_key_field)
+            && !input[Side::Key as usize].as_ref().is_some_and(is_container)
+        {
+            // The key is new, and has a schema if the value has one.
+            let value = input[Side::Value as usize].as_ref();
+            schemas[Side::Key as usize] = value.map(|_| SchemaBuilder::new_struct().build()).transpose()?;
+        }
+
+        let mut slots = Vec::new();
+        for assignment in assignments {
+            let slot = slot(assignment, input, &schemas)?;
+            if let (Target::Field(side, names), Some(field), false) =
+                (&assignment.target, &slot.schema, slot.is_schemaless)
+            {
+                let whole = &mut schemas[*side as usize];
+                *whole = Some(replaced(whole.as_ref().unwrap_or(field), names, Some(field))?);
+            }
+            slots.push(slot);
+        }
+
+        let assigned = schemas.clone();
+        let mut after_removals = Vec::new();
+        for target in removals {
+            after_removals.push(match target {
+                Target::Field(side, names) if let Some(whole) = &mut schemas[*side as usize] => {
+                    check_removal(whole, target, names)?;
+                    *whole = replaced(whole, names, None)?;
+                    Some(Arc::clone(whole))
+                }
+                _ => None,
+            });
+        }
+        Ok(Self {
+            slots,
+            assigned,
+            after_removals,
+        })
+    }
+
+    pub(super) fn schema(&self, side: Side) -> Option<&SchemaRef> {
+        self.assigned[side as usize].as_ref()
+    }
+}
+
+fn slot(assignment: &Assignment, input: &Schemas, output: &Schemas) -> Result<Slot> {
+    let fixed = |schema| Slot {
+        schema: Some(schema),
+        is_schemaless: false,
+        is_copy: false,
+    };
+    let has_schemas = input[Side::Value as usize].is_some();
+    let (existing, parent, is_schemaless) = match &assignment.target {
+        Target::Topic => return Ok(fixed(Schema::required(Type::String))),
+        Target::Partition => return Ok(fixed(Schema::optional(Type::Int32))),
+        Target::Timestamp => return Ok(fixed(Arc::clone(&TIMESTAMP))),
+        Target::Header(_) => (None, None, !has_schemas),
+        Target::Field(side, names) => {
+            let whole = output[*side as usize].as_ref();
+            let parent = whole
+                .zip(names.split_last())
+                .and_then(|(whole, (_, parents))| schema_at(whole, parents));
+            let existing = whole.and_then(|whole| schema_at(whole, names));
+            (
+                existing,
+                parent,
+                whole.is_none() && !(names.is_empty() && has_schemas),
+            )
+        }
+    };
+
+    let copied = match assignment.expression.copied() {
+        Some(Copied::Path(path)) => {
+            let whole = path.side().and_then(|side| input[side as usize].as_ref());
+            whole.and_then(|whole| schema_at(whole, &path.names)).cloned()
+        }
+        Some(Copied::Metadata(metadata)) => metadata_schema(metadata),
+        None => None,
+    };
+    if is_schemaless {
+        let reads_schemaless = |side: Side| input[side as usize].is_none();
+        let path = assignment.expression.copied();
+        return Ok(Slot {
+            schema: assignment.declared.clone(),
+            is_schemaless,
+            is_copy: assignment.declared.is_none()
+                && matches!(path, Some(Copied::Path(path)) if path.side().is_some_and(reads_schemaless)),
+        });
+    }
+
+    // All entries of a map have one schema.
+    if let Some(entries) = existing.filter(|_| parent.is_some_and(|parent| parent.kind() == Type::Map)) {
+        return Ok(fixed(Arc::clone(entries)));
+    }
+    Ok(match (&assignment.declared, copied, existing) {
+        (Some(declared), ..) => fixed(Arc::clone(declared)),
+        (None, Some(copied), _) => {
+            let is_whole = matches!(&assignment.target, Target::Field(_, names) if names.is_empty());
+            let is_optional = if is_whole {
+                copied.is_optional()
+            } else {
+                existing.is_none_or(|own| own.is_optional())
+            };
+            Slot {
+                is_copy: true,
+                ..fixed(with_optional(&copied, is_optional)?)
+            }
+        }
+        (None, None, Some(existing)) => fixed(Arc::clone(existing)),
+        (None, None, None) => fixed(Schema::optional(Type::String)),
+    })
+}
+
+/// The schemas of headers are not copied, because converters infer them from the values.
+fn metadata_schema(metadata: Metadata) -> Option<SchemaRef> {
+    Some(match metadata {
+        Metadata::Topic => Schema::optional(Type::String),
+        Metadata::Partition => Schema::optional(Type::Int32),
+        Metadata::Offset => Schema::optional(Type::Int64),
+        Metadata::Timestamp => Arc::clone(&TIMESTAMP),
+        Metadata::Headers => return None,
+    })
+}
+
+fn with_optional(schema: &SchemaRef, is_optional: bool) -> Result<SchemaRef> {
+    if schema.is_optional() == is_optional {
+        return Ok(Arc::clone(schema));
+    }
+    SchemaBuilder::like(schema).with_optional(is_optional).build()
+}
+
+/// Returns `schema` with another field at the end of the path, or without that field. A path that leaves the structs
+/// changes nothing.
+fn replaced(schema: &SchemaRef, names: &[Arc<str>], new: Option<&SchemaRef>) -> Result<SchemaRef> {
+    let Some((name, rest)) = names.split_first() else {
+        return Ok(Arc::clone(new.unwrap_or(schema)));
+    };
+    if let Some((keys, values)) = schema
+        .key_schema()
+        .zip(schema.value_schema())
+        .filter(|_| !rest.is_empty())
+    {
+        let map = SchemaBuilder::map(Arc::clone(keys), replaced(values, rest, new)?);
+        return SchemaBuilder::copy_basics(schema, map)
+            .with_optional(schema.is_optional())
+            .build();
+    }
+
+    let old = schema.field(name).map(|field| &field.schema);
+    let child = match old {
+        _ if rest.is_empty() => new.cloned(),
+        Some(old) => Some(replaced(old, rest, new)?),
+        None => None,
+    };
+    if schema.kind() != Type::Struct || Schema::same_option(old, child.as_ref()) {
+        return Ok(Arc::clone(schema));
+    }
+
+    let mut builder =
+        SchemaBuilder::copy_basics(schema, SchemaBuilder::new_struct()).with_optional(schema.is_optional());
+    let fields = schema.fields().iter().map(|field| {
+        (
+            &field.name,
+            if field.name == *name {
+                child.as_ref()
+            } else {
+                Some(&field.schema)
+            },
+        )
+    });
+    for (name, field) in fields.chain(old.is_none().then_some((name, child.as_ref()))) {
+        if let Some(field) = field {
+            builder = builder.field(Arc::clone(name), Arc::clone(field));
+        }
+    }
+    builder.build()
+}
+
+/// A field that the record lacks is no error, because topics differ. But a column of a change event would be left in.
+fn check_removal(whole: &SchemaRef, target: &Target, names: &[Arc<str>]) -> Result<()> {
+    let row = row_schema_by_fields(whole).filter(|_| schema_at(whole, names).is_none());
+    if row.is_some_and(|row| schema_at(row, names).is_some()) {
+        let meant = Target::Field(Side::Value, [&["after".into()], names].concat());
+        return Err(ConnectorError::data(format!(
+            "`remove` has `{target}`, but the record is a change event; write `{meant}`, which also covers `before`"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,160 @@
+//! Tests of the defaults for Debezium's records.
+
+use towpath_connector_kit::change_events::UNCHANGED;
+
+use super::*;
+
+fn event(operation: &str, before: &Json, after: &Json) -> ConnectRecord {
+    let row = |name: &str| {
+        let mut row = fields("id int32, total int32, bio? string, photo? bytes");
+        row["name"] = "shop.Value".into();
+        row["optional"] = true.into();
+        row["field"] = name.into();
+        row
+    };
+    let schema = json!({"type": "struct", "name": "shop.Envelope", "fields": [row("before"), row("after"), {"field": "op", "type": "string"}]});
+    record(
+        &schema,
+        &json!({"before": before, "after": after, "op": operation}),
+    )
+}
+
+fn row(total: i32, bio: impl Into<Json>) -> Json {
+    json!({"id": 1, "total": total, "bio": bio.into(), "photo": null})
+}
+
+#[test]
+fn change_to_after_also_applies_to_before() {
+    let rules = "set.value.after.bio=value.after.bio.upperAscii()
+        set.value.after.share=100 / value.after.total
+        schema.value.after.share=int32
+        set.value.after.was=string(value.before.total)
+        remove=value.after.photo";
+
+    let update = apply(rules, event("u", &row(1, "old"), &row(2, "new")))
+        .unwrap()
+        .unwrap();
+    let delete = output(rules, event("d", &row(0, ()), &Json::Null));
+
+    assert_eq!(
+        value_of(&update),
+        json!({
+            "before": {"id": 1, "total": 1, "bio": "OLD", "share": 100, "was": null},
+            "after": {"id": 1, "total": 2, "bio": "NEW", "share": 50, "was": "1"},
+            "op": "u",
+        })
+    );
+    let rows = update.value_schema.as_ref().unwrap().fields();
+    assert_eq!(rows[0].schema, rows[1].schema);
+    assert_eq!(
+        delete["before"],
+        json!({"id": 1, "total": 0, "bio": null, "share": null, "was": null})
+    );
+}
+
+#[test]
+fn removing_a_column_from_the_envelope_instead_of_the_row_is_an_error() {
+    let message = apply("remove=value.bio", event("c", &Json::Null, &row(1, "a"))).unwrap_err();
+
+    assert_contains(&message, &["write `value.after.bio`"]);
+}
+
+#[test]
+fn update_that_leaves_the_filter_becomes_a_delete() {
+    let rows = "keep.if=value.op == 'd' || value.after.total > 100";
+    let inserts = "keep.if=value.op == 'd' || (value.op == 'c' && value.after.total > 100)";
+    let changes = "keep.if=value.op == 'd' || value.after.total > value.before.total";
+    let explicit = format!("{rows}\nfiltered.updates=drop");
+    for (rules, before, after, expected) in [
+        (rows, Some(150), 50, Some("d")),
+        (rows, None, 50, Some("d")),
+        (rows, Some(60), 50, None),
+        (rows, Some(50), 150, Some("u")),
+        (inserts, Some(150), 160, None),
+        (changes, Some(150), 50, None),
+        (
+            "keep.if=has(value.after) && value.after.total > 100",
+            Some(150),
+            50,
+            None,
+        ),
+        (&explicit, Some(150), 50, None),
+    ] {
+        let before = before.map_or(Json::Null, |total| row(total, ()));
+
+        let changed = apply(rules, event("u", &before, &row(after, ())))
+            .unwrap()
+            .map(|record| value_of(&record));
+
+        assert_eq!(
+            changed.as_ref().and_then(|value| value["op"].as_str()),
+            expected,
+            "{rules}: {before} {after}"
+        );
+        assert!(changed.is_none_or(
+            |value| value["before"] == before && value["after"].is_null() == (value["op"] == "d")
+        ));
+    }
+    assert_eq!(apply(rows, event("c", &Json::Null, &row(50, ()))), Ok(None));
+}
+
+#[test]
+fn placeholder_survives_only_where_the_result_is_unchanged_too() {
+    let update = || event("u", &Json::Null, &row(1, UNCHANGED));
+    let assigned = |expression: &str| {
+        apply(
+            &format!("set.value.after.x={expression}\nhmac.secret=s"),
+            update(),
+        )
+    };
+
+    for expression in [
+        "value.after.bio",
+        "hmac(value.after.bio)",
+        "value.after.bio != null ? value.after.bio.trim() : ''",
+    ] {
+        assert_eq!(
+            value_of(&assigned(expression).unwrap().unwrap())["after"]["x"],
+            UNCHANGED
+        );
+    }
+    assert!(
+        apply(
+            "keep.if=has(value.after.bio) && value.after.bio != null",
+            update()
+        )
+        .unwrap()
+        .is_some()
+    );
+
+    for outcome in [
+        assigned("value.after.bio + string(value.after.total)"),
+        assigned("toJson(value.after)"),
+        apply(
+            "set.value.after.x=size(value.after.bio)\nschema.value.after.x=int32",
+            update(),
+        ),
+        apply("set.header.bio=value.after.bio", update()),
+        apply("keep.if=coalesce(value.after.bio, '') == 'a'", update()),
+    ] {
+        assert_contains(&outcome.unwrap_err(), &["REPLICA IDENTITY FULL"]);
+    }
+}
+
+#[test]
+fn heartbeat_skips_the_expressions_on_rows() {
+    let mut schema = fields("ts_ms int64");
+    schema["name"] = "io.debezium.connector.common.Heartbeat".into();
+    let heartbeat = record(&schema, &json!({"ts_ms": 1}));
+    let rules = "keep.if=value.op == 'c'\nset.value.after.id=key.id\nset.topic=topic.upperAscii()";
+
+    let passed = apply(rules, heartbeat.clone()).unwrap().unwrap();
+
+    assert_eq!(
+        passed,
+        ConnectRecord {
+            topic: "ORDERS".into(),
+            ..heartbeat
+        }
+    );
+}
