@@ -1,4 +1,4 @@
-"""Finds the settings that the new release's plugins define, and the old release's do not."""
+"""Finds the plugins and settings that the new release has, and the old release lacks."""
 
 import subprocess
 from dataclasses import dataclass, field
@@ -16,6 +16,7 @@ EMBEDDINGS = {
     "transformation": ("transforms.probe.type", "transforms.probe."),
     "predicate": ("predicates.probe.type", "predicates.probe."),
 }
+CHOICE = "(class)"
 EXAMPLES = {"BOOLEAN": "false", "INT": "1", "LONG": "1", "SHORT": "1", "DOUBLE": "1"}
 # A value that the old release lacks, for each new key whose default is that release's behavior.
 NEW_VALUES = {"table.json.payload.empty.array.behavior": "optional_string"}
@@ -25,13 +26,17 @@ NEW_VALUES = {"table.json.payload.empty.array.behavior": "optional_string"}
 class Setting:
     kind: str
     plugin: str
+    # `CHOICE` stands for the key that chooses the plugin.
     key: str
     example: str = field(compare=False)
 
     @property
     def connector_key(self) -> str:
         """The key in a connector's configuration."""
-        return self.key if self.kind in CONNECTOR_KINDS else EMBEDDINGS[self.kind][1] + self.key
+        if self.kind in CONNECTOR_KINDS:
+            return self.key
+        type_key, prefix = EMBEDDINGS[self.kind]
+        return type_key if self.key == CHOICE else prefix + self.key
 
     def config(self, host: dict[str, str]) -> dict[str, str]:
         """Returns a configuration with this setting. `host` is the connector for other kinds of plugins."""
@@ -55,6 +60,8 @@ def read_settings(url: str) -> set[Setting]:
             config = Setting(kind, name, "name", "probe").config({})
             validation = request("PUT", f"{url}/connector-plugins/{name}/config/validate", config)
             definitions += [each["definition"] for each in validation["configs"] if each["definition"]]
+        else:
+            settings.add(Setting(kind, name, CHOICE, name))
 
         for definition in definitions:
             example = definition["default_value"] or EXAMPLES.get(definition["type"], "probe")
@@ -80,5 +87,8 @@ def settings_of(programs: Path, log: Path) -> set[Setting]:
 
 
 def added_settings(old: Path, new: Path, folder: Path) -> list[Setting]:
+    """A new converter, transform or predicate is one setting: its keys have no effect unless it is chosen."""
     log = folder / "definitions.log"
-    return sorted(settings_of(new, log) - settings_of(old, log))
+    added = settings_of(new, log) - settings_of(old, log)
+    new_plugins = {(each.kind, each.plugin) for each in added if each.key == CHOICE}
+    return sorted(each for each in added if each.key == CHOICE or (each.kind, each.plugin) not in new_plugins)
