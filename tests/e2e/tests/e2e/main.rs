@@ -14,6 +14,7 @@ mod dead_letters;
 mod demo;
 mod dry_runs;
 mod exactly_once;
+mod expressions;
 mod faults;
 mod file_connectors;
 mod gitops;

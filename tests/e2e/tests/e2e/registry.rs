@@ -94,7 +94,7 @@ async fn sql(services: &Services, sql: &str) -> String {
 }
 
 /// The settings that select `AvroConverter` for keys and values.
-fn avro(url: &str) -> Value {
+pub(crate) fn avro(url: &str) -> Value {
     let class = "io.confluent.connect.avro.AvroConverter";
     json!({
         "key.converter": class, "key.converter.schema.registry.url": url,
