@@ -9,8 +9,11 @@ import { button } from "./widgets.js";
 const MULTILINE = /(private|keystore)\.key$|certificate|query$|schema\.string$/;
 // A config provider reference, such as ${env:PASSWORD}, names a secret but does not contain it.
 const REFERENCE = /^\$\{[\w.-]+:[^{}]+\}$/;
+// The keys of `Compute` that end with the name of a field, such as `password`, and hold its expression or type.
+const FIELD_RULE = /^transforms\.[^.]+\.(set|schema)\.(key|value)\./;
 
-export const isSecret = (key, definition) => definition?.type === "PASSWORD" || SECRET.test(key);
+export const isSecret = (key, definition) =>
+  definition?.type === "PASSWORD" || (SECRET.test(key) && !FIELD_RULE.test(key));
 export const fieldId = (key) => `key-${encodeURIComponent(key)}`;
 
 // Plugins write their documentation for a web page. It is still shown as text, without the common tags.

@@ -3,7 +3,7 @@
 use serde_json::json;
 use towpath_testkit::{Service, Services};
 
-use super::unique;
+use super::{start, unique};
 use crate::browser::{Browser, ENTER};
 use crate::cluster::Cluster;
 
@@ -66,5 +66,37 @@ async fn tapped_and_typed_records_are_previewed_without_resolving_a_secret() {
         browser.press("Run preview", ENTER).await;
         browser.sees(OUTPUT, expected).await;
     }
+    browser.assert_no_faults().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expression_is_added_in_the_form_corrected_and_previewed() {
+    let (cluster, browser) = start().await;
+    let sink = json!({
+        "name": "cards", "connector.class": "FileStreamSink", "topics": "orders", "transforms": "rule",
+        "transforms.rule.type": "io.towpath.connect.transforms.Compute", "transforms.rule.hmac.secret": "pepper",
+    });
+    browser.open(&format!("{}/ui#/new/json", cluster.rest.base)).await;
+    browser.fill("Configuration as JSON", &sink.to_string()).await;
+    browser.press("Edit as a form", ENTER).await;
+    browser
+        .sees(".field:has([type=password])", "transforms.rule.hmac.secret")
+        .await;
+
+    // The field's name must not turn the expression into a password.
+    let key = "transforms.rule.set.value.token";
+    browser.fill("Find or name a key", key).await;
+    browser.press(&format!("Add {key}"), ENTER).await;
+    browser.sees(".field:has(input:not([type]))", key).await;
+    browser.fill(key, "value.id = 7").await;
+    browser
+        .sees(".field:has([aria-invalid=true]:focus)", "at column 10")
+        .await;
+    browser.fill(key, "value.customer + value.card").await;
+    browser.sees("footer", "is valid").await;
+
+    browser.press("Preview transforms", ENTER).await;
+    browser.press("Run preview", ENTER).await;
+    browser.sees(OUTPUT, r#""token":"Ada4111""#).await;
     browser.assert_no_faults().await;
 }
