@@ -9,11 +9,11 @@ use cel::common::ast::{IdedExpr, SourceInfo};
 use cel::parser::Parser;
 use towpath_connect::{ConnectorError, Result};
 
-use self::compile::Compiler;
+use self::compile::{Compiler, calculate_exactly};
 pub(crate) use self::evaluate::Metadata;
 use self::evaluate::{Form, Node, Scope};
 use crate::context::Context;
-use crate::fault::Fault;
+use crate::fault::{Fault, Problem};
 use crate::path::{Input, Path, Side};
 use crate::val::Val;
 
@@ -49,6 +49,8 @@ pub(crate) struct Options<'a> {
     pub(crate) has_offset: bool,
     /// Whether `value.after` stands for `value.before`.
     pub(crate) is_mirror: bool,
+    /// Whether the result becomes a decimal.
+    pub(crate) is_decimal: bool,
 }
 
 /// A field that an expression only copies.
@@ -89,11 +91,16 @@ impl Expression {
 
         let (tree, positions) = parse(source)?;
         let mut compiler = Compiler::new(source, &positions, options);
-        let root = compiler.compile(&tree);
+        let mut root = compiler
+            .compile(&tree)
+            .map_err(|(at, problem)| format!("{}: {problem}", position(source, at)))?;
+        if options.is_decimal {
+            calculate_exactly(&mut root);
+        }
         Ok(Self {
             key: key.to_owned(),
             source: source.to_owned(),
-            root: root.map_err(|(at, problem)| format!("{}: {problem}", position(source, at)))?,
+            root,
             reads: compiler.reads,
         })
     }
@@ -130,7 +137,21 @@ impl Expression {
 
     #[cold]
     pub(crate) fn describe(&self, fault: Fault<'_>) -> String {
-        format!("`{}` {}: {fault}", self.key, position(&self.source, fault.at))
+        let is_mismatch = matches!(fault.problem, Problem::Types(_)) && !fault.problem.is_null();
+        let advice = if is_mismatch { self.header_advice() } else { "" };
+        format!(
+            "`{}` {}: {fault}{advice}",
+            self.key,
+            position(&self.source, fault.at)
+        )
+    }
+
+    /// The default header converter reads `007` as the number 7, which `string()` cannot undo.
+    pub(crate) fn header_advice(&self) -> &'static str {
+        if self.reads.paths.iter().all(|path| path.side().is_some()) {
+            return "";
+        }
+        "; to get every header of a sink as text, set `header.converter` to `StringConverter`"
     }
 }
 
@@ -163,13 +184,11 @@ fn position(source: &str, at: usize) -> String {
         earlier => format!("line {}, ", earlier + 1),
     };
 
-    let excerpt: String = rest
-        .chars()
-        .take_while(|c| *c != '\n')
-        .take(EXCERPT_CHARS)
-        .collect();
+    // End at a quote, because a literal can be a secret, and only a whole secret is masked.
+    let excerpt = rest.split(['\n', '\'', '"']).next().unwrap_or_default();
+    let excerpt: String = excerpt.trim_end().chars().take(EXCERPT_CHARS).collect();
     if excerpt.is_empty() {
-        return format!("at {line}column {column} (the end)");
+        return format!("at {line}column {column}");
     }
     format!("at {line}column {column} (`{excerpt}`)")
 }

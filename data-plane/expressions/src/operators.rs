@@ -24,6 +24,8 @@ pub(crate) enum Arithmetic {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Binary {
     Arithmetic(Arithmetic),
+    /// Arithmetic that takes every number as a decimal.
+    Decimal(Arithmetic),
     Equal,
     NotEqual,
     /// Holds for the orderings that the function accepts.
@@ -57,6 +59,8 @@ impl Binary {
     pub(crate) fn apply<'a>(self, left: &Val<'a>, right: &Val<'a>, context: &Context<'_>) -> Outcome<'a> {
         match self {
             Self::Arithmetic(operator) => calculate(operator, left, right, context),
+            Self::Decimal(operator) => calculate_decimals(operator, left, right)
+                .unwrap_or_else(|| calculate(operator, left, right, context)),
             Self::Equal => equals(left, right, context).map(Val::Bool),
             Self::NotEqual => equals(left, right, context).map(|is_equal| Val::Bool(!is_equal)),
             Self::Order(accepts) => Ok(Val::Bool(compare(left, right)?.is_some_and(accepts))),
@@ -270,8 +274,14 @@ fn calculate_numbers<'a>(operator: Arithmetic, left: &Val<'_>, right: &Val<'_>) 
         }));
     }
 
-    match decimals::from_number(left).zip(decimals::from_number(right)) {
-        Some((one, other)) => decimals::calculate(operator, &*one?, &*other?).map(Val::decimal),
-        None => Err(Problem::types([left, right])),
-    }
+    calculate_decimals(operator, left, right).unwrap_or_else(|| Err(Problem::types([left, right])))
+}
+
+/// Returns `None` unless both operands are numbers.
+fn calculate_decimals<'a>(operator: Arithmetic, left: &Val<'_>, right: &Val<'_>) -> Option<Outcome<'a>> {
+    let (left, right) = decimals::from_number(left).zip(decimals::from_number(right))?;
+    Some(
+        left.and_then(|left| decimals::calculate(operator, &left, &*right?))
+            .map(Val::decimal),
+    )
 }

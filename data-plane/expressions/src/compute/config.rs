@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use towpath_connect::config_def::Validator;
+use towpath_connect::data::logical;
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConfigWarning, SchemaRef};
 use towpath_connector_kit::change_events::Placeholder;
 
+use super::assignment::Assignment;
 use super::target::{Target, parse_schema};
 use crate::context;
 use crate::expression::{Expression, Options};
@@ -34,19 +36,8 @@ pub(super) struct Settings {
     pub(super) assignments: Vec<Arc<Assignment>>,
     pub(super) removals: Vec<Target>,
     pub(super) tombstones: Tombstones,
-    pub(super) propagates_nulls: bool,
     pub(super) deletes_filtered_rows: bool,
     pub(super) placeholder: Option<Placeholder>,
-}
-
-#[derive(Debug)]
-pub(super) struct Assignment {
-    pub(super) target: Target,
-    pub(super) expression: Expression,
-    pub(super) declared: Option<SchemaRef>,
-    /// Whether it repeats for `before` what the user has set for `after`. Otherwise `before` would keep a value that
-    /// was to be hidden, and Avro would get two different schemas with one name.
-    pub(super) is_mirror: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,14 +91,15 @@ impl Settings {
             options: Options {
                 hmac_secret: config.get(HMAC_SECRET).map(str::trim),
                 has_offset: true,
-                is_mirror: false,
+                ..Options::default()
             },
             problems: Vec::new(),
         };
 
         let keep = config
             .get(KEEP)
-            .and_then(|source| parser.compile(KEEP, source, false));
+            .map(|source| Expression::compile(KEEP, source, parser.options));
+        let keep = keep.and_then(|compiled| parser.check(KEEP, compiled));
         let assignments = parser.assignments();
         let removals = parser.removals();
         if text(TOMBSTONES).is_none() {
@@ -123,8 +115,7 @@ impl Settings {
             return Err(parser.problems);
         }
 
-        let filters_rows =
-            |keep: &Expression| keep.reads.has_field("after") && !keep.reads.has_field("before");
+        let filters_rows = |keep: &Expression| keep.reads.has_field("after");
         Ok(Self {
             deletes_filtered_rows: text(FILTERED_UPDATES) != Some("drop")
                 && keep.as_ref().is_some_and(filters_rows),
@@ -136,7 +127,6 @@ impl Settings {
                 Some("evaluate") => Tombstones::Evaluate,
                 _ => Tombstones::Keep,
             },
-            propagates_nulls: text(NULL_OPERANDS) == Some("propagate"),
             placeholder: context::placeholder(config),
         })
     }
@@ -157,14 +147,6 @@ impl<'a> Parser<'a> {
 
     fn reject(&mut self, key: &str, problem: String) {
         self.problems.push((key.to_owned(), problem));
-    }
-
-    fn compile(&mut self, key: &str, source: &str, is_mirror: bool) -> Option<Expression> {
-        let options = Options {
-            is_mirror,
-            ..self.options
-        };
-        self.check(key, Expression::compile(key, source, options))
     }
 
     /// Returns the keys with this prefix and their values, by target.
@@ -203,39 +185,54 @@ impl<'a> Parser<'a> {
         }
         let schemas = self.schemas(&sets);
 
-        let mut assignments = BTreeMap::new();
+        let mut assignments = Vec::new();
         for (target, (key, source)) in &sets {
-            let Some(expression) = self.compile(key, source, false) else {
+            let declared = schemas.get(target);
+            let Some(assignment) = self.assignment(key, source, target, declared, false) else {
                 continue;
             };
-            let declared = schemas.get(target);
 
+            let reads = &assignment.expression.reads;
+            let mirrored_source = match (target.row_name(), reads.has_field("before")) {
+                (None, false) => Some(*source),
+                // The row before `before` is unknown.
+                (None, true) => Some("null"),
+                (Some(_), reads_before) => (reads.has_field("after") && !reads_before).then_some(*source),
+            };
             let is_free = |mirror: &Target| {
                 !sets
                     .keys()
                     .any(|set| set.contains(mirror) || mirror.contains(set))
             };
-            if let Some(mirror) = target.mirrored().filter(is_free) {
-                // The row before `before` is unknown.
-                let source = if expression.reads.has_field("before") {
-                    "null"
-                } else {
-                    source
-                };
-                let expression = self.compile(key, source, true);
-                assignments.extend(expression.map(|expression| (mirror, (expression, declared, true))));
+            if let Some((mirror, source)) = target.mirrored().filter(is_free).zip(mirrored_source) {
+                assignments.extend(self.assignment(key, source, &mirror, declared, true));
             }
-            assignments.insert(target.clone(), (expression, declared, false));
+            assignments.push(assignment);
         }
+        assignments.sort_by(|one, other| one.target.cmp(&other.target));
+        assignments
+    }
 
-        let assignment =
-            |(target, (expression, declared, is_mirror)): (_, (_, Option<&SchemaRef>, _))| Assignment {
-                target,
-                expression,
-                declared: declared.cloned(),
-                is_mirror,
-            };
-        assignments.into_iter().map(assignment).collect()
+    fn assignment(
+        &mut self,
+        key: &str,
+        source: &str,
+        target: &Target,
+        declared: Option<&SchemaRef>,
+        is_mirror: bool,
+    ) -> Option<Assignment> {
+        let options = Options {
+            is_mirror,
+            is_decimal: declared.is_some_and(|schema| schema.name() == Some(logical::DECIMAL)),
+            ..self.options
+        };
+        Some(Assignment {
+            expression: self.check(key, Expression::compile(key, source, options))?,
+            target: target.clone(),
+            declared: declared.cloned(),
+            propagates_nulls: self.config.get(NULL_OPERANDS).map(str::trim) == Some("propagate"),
+            is_mirror,
+        })
     }
 
     /// A field of `before` without its own type takes that of `after`.
@@ -269,7 +266,7 @@ impl<'a> Parser<'a> {
             match self.check(REMOVE, Target::parse(text)) {
                 Some(target @ Target::Header(_)) => removals.push(target),
                 Some(target @ Target::Field(..)) if text.contains('.') => {
-                    removals.extend(target.mirrored());
+                    removals.extend(target.mirrored().filter(|mirror| mirror.row_name().is_none()));
                     removals.push(target);
                 }
                 Some(target) => self.reject(

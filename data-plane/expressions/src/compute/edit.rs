@@ -94,7 +94,8 @@ pub(super) fn remove(
     schema: Option<&SchemaRef>,
 ) -> Result<()> {
     let (whole, own_schema) = parts(record, side);
-    *own_schema = schema.cloned();
+    // An assignment may have made a tombstone, which has no schema.
+    *own_schema = own_schema.as_ref().and(schema).cloned();
     unset(whole, names, schema)
 }
 

@@ -7,7 +7,7 @@ use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{ConnectorError, Decimal, Map, Result, Schema, SchemaRef, Struct, Type, Value};
 use towpath_connector_kit::times::{Temporal, Unit};
 
-use super::config::Assignment;
+use super::assignment::Assignment;
 use super::plan::Slot;
 use super::target::Target;
 use crate::context::Context;
@@ -57,12 +57,13 @@ fn explain(misfit: Misfit, assignment: &Assignment) -> String {
     let declare = |example: &str| format!("set `schema.{target}={example}`");
     let problem = match misfit {
         Misfit::Type(kind, wanted) => {
+            let headers = assignment.expression.header_advice();
             let advice = match example_type(kind).filter(|_| target.has_schema_key()) {
                 Some(example) => format!("{}, or convert the result", declare(example)),
                 None => "convert the result, for example with `string()`, `int()` or `toJson()`".to_owned(),
             };
             format!(
-                "has the type {}, but its target is {wanted}; {advice}",
+                "has the type {}, but its target is {wanted}; {advice}{headers}",
                 kind.name()
             )
         }

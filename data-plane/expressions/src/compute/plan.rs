@@ -7,17 +7,15 @@ use towpath_connect::data::logical;
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Type};
 use towpath_connector_kit::change_events::row_schema_by_fields;
 
-use super::config::Assignment;
-use super::edit::is_container;
+use super::assignment::Assignment;
+use super::edit::{self, is_container};
 use super::target::Target;
 use crate::expression::{Copied, Metadata};
-use crate::path::{Side, schema_at};
+use crate::path::{Input, Side, schema_at};
 
-/// Stands for a missing schema in the caches.
-static NO_SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
-    let named = SchemaBuilder::new_struct().name("no schema").build();
-    named.expect("an empty struct is valid")
-});
+/// Stand in the caches for a missing schema, and for a key that is missing along with its schema.
+static NO_SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| marker("no schema"));
+static NO_KEY: LazyLock<SchemaRef> = LazyLock::new(|| marker("no key"));
 static TIMESTAMP: LazyLock<SchemaRef> = LazyLock::new(|| {
     logical::timestamp()
         .optional()
@@ -61,17 +59,18 @@ impl Plans {
         assignments: &[Arc<Assignment>],
         removals: &[Target],
     ) -> Result<Arc<Plan>> {
-        let [key, value] = [Side::Key, Side::Value].map(|side| side.schema(record).unwrap_or(&NO_SCHEMA));
+        let is_keyless = edit::starts_key(Side::Key, Input::new(record, None).side(Side::Key));
+        let key = record
+            .key_schema
+            .as_ref()
+            .unwrap_or(if is_keyless { &NO_KEY } else { &NO_SCHEMA });
+        let value = record.value_schema.as_ref().unwrap_or(&NO_SCHEMA);
+
         let by_key = self.0.get_or_make(value, |_| Ok(ByKey::default()))?;
         let mut by_key = by_key.lock().unwrap_or_else(PoisonError::into_inner);
-        let make = |_: &SchemaRef| {
-            Plan::new(
-                &[record.key_schema.clone(), record.value_schema.clone()],
-                assignments,
-                removals,
-            )
-        };
-        by_key.get_or_make(key, |key| make(key).map(Arc::new)).cloned()
+        by_key
+            .get_or_make(key, |_| Plan::new(record, assignments, removals).map(Arc::new))
+            .cloned()
     }
 }
 
@@ -82,20 +81,28 @@ impl Slot {
 }
 
 impl Plan {
-    fn new(input: &Schemas, assignments: &[Arc<Assignment>], removals: &[Target]) -> Result<Self> {
-        let mut schemas = input.clone();
-        let sets_key_field = |one: &Arc<Assignment>| matches!(&one.target, Target::Field(Side::Key, names) if !names.is_empty());
-        if assignments.iter().any(sets_key_field)
-            && !input[Side::Key as usize].as_ref().is_some_and(is_container)
-        {
-            // The key is new, and has a schema if the value has one.
-            let value = input[Side::Value as usize].as_ref();
-            schemas[Side::Key as usize] = value.map(|_| SchemaBuilder::new_struct().build()).transpose()?;
-        }
+    fn new(record: &ConnectRecord, assignments: &[Arc<Assignment>], removals: &[Target]) -> Result<Self> {
+        let input = [record.key_schema.clone(), record.value_schema.clone()];
+        let mut schemas = [
+            starting_key_schema(record, assignments)?,
+            record.value_schema.clone(),
+        ];
 
-        let mut slots = Vec::new();
+        let mut slots: Vec<Slot> = Vec::new();
         for assignment in assignments {
-            let slot = slot(assignment, input, &schemas)?;
+            let mut slot = slot(assignment, &input, &schemas)?;
+            let is_twin = |other: &Arc<Assignment>| {
+                assignment.is_mirror && other.expression.key == assignment.expression.key
+            };
+            if let Some(twin) = assignments
+                .iter()
+                .position(is_twin)
+                .and_then(|index| slots.get(index))
+            {
+                slot.is_copy &= slot.schema == twin.schema;
+                slot.schema.clone_from(&twin.schema);
+            }
+
             if let (Target::Field(side, names), Some(field), false) =
                 (&assignment.target, &slot.schema, slot.is_schemaless)
             {
@@ -129,29 +136,54 @@ impl Plan {
     }
 }
 
+fn marker(name: &str) -> SchemaRef {
+    SchemaBuilder::new_struct()
+        .name(name)
+        .build()
+        .expect("an empty struct is valid")
+}
+
+/// Returns the key's schema before the assignments. A new key has one unless it is made from a schemaless value, so a
+/// tombstone gets the same key as its row.
+fn starting_key_schema(record: &ConnectRecord, assignments: &[Arc<Assignment>]) -> Result<Option<SchemaRef>> {
+    let of_key = assignments
+        .iter()
+        .filter(|one| matches!(one.target, Target::Field(Side::Key, _)));
+    let Some(first) = of_key.clone().next() else {
+        return Ok(record.key_schema.clone());
+    };
+
+    let is_schemaless = record.value_schema.is_none()
+        && of_key
+            .clone()
+            .any(|one| one.expression.reads.has_side(Side::Value));
+    Ok(match &record.key_schema {
+        Some(schema) if is_container(schema) || first.target.is_whole() => Some(Arc::clone(schema)),
+        None if !record.key.is_null() => None,
+        _ if is_schemaless => None,
+        _ if first.target.is_whole() => Some(Schema::optional(Type::String)),
+        _ => Some(SchemaBuilder::new_struct().build()?),
+    })
+}
+
 fn slot(assignment: &Assignment, input: &Schemas, output: &Schemas) -> Result<Slot> {
     let fixed = |schema| Slot {
         schema: Some(schema),
         is_schemaless: false,
         is_copy: false,
     };
-    let has_schemas = input[Side::Value as usize].is_some();
     let (existing, parent, is_schemaless) = match &assignment.target {
         Target::Topic => return Ok(fixed(Schema::required(Type::String))),
         Target::Partition => return Ok(fixed(Schema::optional(Type::Int32))),
         Target::Timestamp => return Ok(fixed(Arc::clone(&TIMESTAMP))),
-        Target::Header(_) => (None, None, !has_schemas),
+        Target::Header(_) => (None, None, input[Side::Value as usize].is_none()),
         Target::Field(side, names) => {
             let whole = output[*side as usize].as_ref();
             let parent = whole
                 .zip(names.split_last())
                 .and_then(|(whole, (_, parents))| schema_at(whole, parents));
             let existing = whole.and_then(|whole| schema_at(whole, names));
-            (
-                existing,
-                parent,
-                whole.is_none() && !(names.is_empty() && has_schemas),
-            )
+            (existing, parent, whole.is_none())
         }
     };
 
@@ -181,8 +213,7 @@ fn slot(assignment: &Assignment, input: &Schemas, output: &Schemas) -> Result<Sl
     Ok(match (&assignment.declared, copied, existing) {
         (Some(declared), ..) => fixed(Arc::clone(declared)),
         (None, Some(copied), _) => {
-            let is_whole = matches!(&assignment.target, Target::Field(_, names) if names.is_empty());
-            let is_optional = if is_whole {
+            let is_optional = if assignment.target.is_whole() {
                 copied.is_optional()
             } else {
                 existing.is_none_or(|own| own.is_optional())
@@ -221,15 +252,15 @@ fn replaced(schema: &SchemaRef, names: &[Arc<str>], new: Option<&SchemaRef>) -> 
     let Some((name, rest)) = names.split_first() else {
         return Ok(Arc::clone(new.unwrap_or(schema)));
     };
-    if let Some((keys, values)) = schema
-        .key_schema()
-        .zip(schema.value_schema())
-        .filter(|_| !rest.is_empty())
+    if let Some(entries) = schema
+        .value_schema()
+        .filter(|_| schema.kind() == Type::Map && !rest.is_empty())
+        && !Schema::same(&replaced(entries, rest, new)?, entries)
     {
-        let map = SchemaBuilder::map(Arc::clone(keys), replaced(values, rest, new)?);
-        return SchemaBuilder::copy_basics(schema, map)
-            .with_optional(schema.is_optional())
-            .build();
+        return Err(ConnectorError::data(format!(
+            "the fields of the entry `{name}` cannot be changed, because all entries of a map have one schema; assign or \
+             remove the whole entry"
+        )));
     }
 
     let old = schema.field(name).map(|field| &field.schema);

@@ -59,9 +59,19 @@ impl Target {
         }
     }
 
-    pub(super) fn side(&self) -> Option<Side> {
+    /// Whether it is the whole key or value.
+    pub(super) fn is_whole(&self) -> bool {
+        matches!(self, Self::Field(_, names) if names.is_empty())
+    }
+
+    pub(super) fn is_value_field(&self) -> bool {
+        matches!(self, Self::Field(Side::Value, names) if !names.is_empty())
+    }
+
+    /// Returns `after` or `before` if it is that whole row of a change event.
+    pub(super) fn row_name(&self) -> Option<&str> {
         match self {
-            Self::Field(side, _) => Some(*side),
+            Self::Field(side, names) if names.len() == 1 && is_row(*side, names) => Some(&names[0]),
             _ => None,
         }
     }
@@ -75,13 +85,15 @@ impl Target {
         }
     }
 
-    /// Turns `value.after.X` into `value.before.X`.
+    /// Turns a path into `value.after` into the same path into `value.before`.
     pub(super) fn mirrored(&self) -> Option<Self> {
         match self {
-            Self::Field(Side::Value, names) if names.len() > 1 && &*names[0] == "after" => Some(Self::Field(
-                Side::Value,
-                [&["before".into()], &names[1..]].concat(),
-            )),
+            Self::Field(Side::Value, names) if names.first().is_some_and(|first| &**first == "after") => {
+                Some(Self::Field(
+                    Side::Value,
+                    [&["before".into()], &names[1..]].concat(),
+                ))
+            }
             _ => None,
         }
     }
@@ -97,6 +109,14 @@ impl Target {
             "the target may not be null".to_owned()
         }
     }
+}
+
+/// Whether a path leads to or into a row of a change event.
+pub(super) fn is_row(side: Side, names: &[Arc<str>]) -> bool {
+    side == Side::Value
+        && names
+            .first()
+            .is_some_and(|first| ["after", "before"].contains(&&**first))
 }
 
 fn names(path: &str) -> Result<Vec<Arc<str>>, String> {

@@ -229,7 +229,10 @@ impl<'a> Compiler<'a> {
             receiver => (call.func_name.clone(), receiver),
         };
 
-        let arguments = self.all(receiver.into_iter().chain(&call.args))?;
+        let mut arguments = self.all(receiver.into_iter().chain(&call.args))?;
+        if let ("decimal" | "decimals.round", [number, ..]) = (&*name, &mut arguments[..]) {
+            calculate_exactly(number);
+        }
         if name == "coalesce" && receiver.is_none() && !arguments.is_empty() {
             return Ok(node(Form::Coalesce(arguments), &name, at));
         }
@@ -305,6 +308,21 @@ fn node(form: Form, subject: &str, at: usize) -> Node {
         subject: subject.into(),
         at,
     }
+}
+
+/// Makes the arithmetic that yields a node's result decimal. As doubles, 2.5 × 1.19 would be rounded to 2.97.
+pub(super) fn calculate_exactly(node: &mut Node) {
+    let operands = match &mut node.form {
+        Form::Binary(operator, operands) if let Binary::Arithmetic(arithmetic) = *operator => {
+            *operator = Binary::Decimal(arithmetic);
+            &mut operands[..]
+        }
+        Form::Negate(operand) => std::slice::from_mut(&mut **operand),
+        Form::Conditional(parts) => &mut parts[1..],
+        Form::Coalesce(alternatives) => alternatives,
+        _ => return,
+    };
+    operands.iter_mut().for_each(calculate_exactly);
 }
 
 fn binary(operator: Binary, operands: Box<[Node; 2]>) -> Form {

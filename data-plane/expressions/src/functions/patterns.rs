@@ -11,7 +11,7 @@ use crate::val::Val;
 const MAX_COMPILED_BYTES: usize = 4 << 20;
 
 fn compile(call: &Call<'_>) -> Result<Regex, String> {
-    let pattern = RegexBuilder::new(call.literal(1, "pattern")?)
+    let pattern = RegexBuilder::new(&with_ascii_classes(call.literal(1, "pattern")?))
         .size_limit(MAX_COMPILED_BYTES)
         .build();
     pattern.map_err(|error| {
@@ -23,6 +23,26 @@ fn compile(call: &Call<'_>) -> Result<Regex, String> {
             .trim_start_matches("error: ");
         format!("the pattern of `{}` is invalid: {cause}", call.name)
     })
+}
+
+/// In RE2 and Java, the classes such as `\d` and `\w` have only ASCII characters.
+fn with_ascii_classes(pattern: &str) -> String {
+    let mut rewritten = String::new();
+    let mut chars = pattern.chars();
+    while let Some(next) = chars.next() {
+        let escaped = (next == '\\').then(|| chars.next()).flatten();
+        match escaped {
+            Some('d') => rewritten += "[0-9]",
+            Some('D') => rewritten += "[^0-9]",
+            Some('s') => rewritten += r"[\t\n\f\r\x20]",
+            Some('S') => rewritten += r"[^\t\n\f\r\x20]",
+            Some('w') => rewritten += "[0-9A-Za-z_]",
+            Some('W') => rewritten += "[^0-9A-Za-z_]",
+            Some('b') => rewritten += r"(?-u:\b)",
+            _ => rewritten.extend([Some(next), escaped].into_iter().flatten()),
+        }
+    }
+    rewritten
 }
 
 pub(super) fn matcher(call: &Call<'_>) -> Result<Function, String> {

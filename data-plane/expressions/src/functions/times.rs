@@ -231,12 +231,22 @@ pub(super) fn parser(call: &Call<'_>) -> Result<Function, String> {
         let mut parsed = Parsed::new();
         let is_read = chrono::format::parse(&mut parsed, text, items.iter()).is_ok();
         let zone = parsed.offset().map_or(zone.get(values)?, Zone::Fixed);
-        let wall = is_read.then(|| complete(parsed)).flatten();
+        let wall = (is_read && is_plausible(&parsed, text))
+            .then(|| complete(parsed))
+            .flatten();
         let wall = wall.ok_or(Problem::Invalid(
             "got text that does not match the pattern, or is no valid date",
         ))?;
         timestamp(zone.moment(wall).total_nanos())
     }))
+}
+
+/// `chrono` accepts a year of two digits for `yyyy`, and offsets of up to 99 hours.
+fn is_plausible(parsed: &Parsed, text: &str) -> bool {
+    let has_whole_year = parsed
+        .year()
+        .is_none_or(|year| year >= 1000 || text.contains(&format!("{year:04}")));
+    has_whole_year && parsed.offset().is_none_or(|seconds| seconds.abs() <= 18 * 3600)
 }
 
 /// Gives the parts that a pattern omits their first values.

@@ -12,11 +12,15 @@ fn event(operation: &str, before: &Json, after: &Json) -> ConnectRecord {
         row["field"] = name.into();
         row
     };
-    let schema = json!({"type": "struct", "name": "shop.Envelope", "fields": [row("before"), row("after"), {"field": "op", "type": "string"}]});
-    record(
-        &schema,
-        &json!({"before": before, "after": after, "op": operation}),
-    )
+    let source = json!({"field": "source", "type": "struct", "fields": []});
+    let schema = json!({"type": "struct", "name": "shop.Envelope", "fields": [row("before"), row("after"), {"field": "op", "type": "string"}, source]});
+    let payload = json!({"before": before, "after": after, "op": operation, "source": {}});
+    let key = record(&fields("id int32"), &json!({"id": 1}));
+    ConnectRecord {
+        key_schema: key.value_schema,
+        key: key.value,
+        ..record(&schema, &payload)
+    }
 }
 
 fn row(total: i32, bio: impl Into<Json>) -> Json {
@@ -28,7 +32,7 @@ fn change_to_after_also_applies_to_before() {
     let rules = "set.value.after.bio=value.after.bio.upperAscii()
         set.value.after.share=100 / value.after.total
         schema.value.after.share=int32
-        set.value.after.was=string(value.before.total)
+        set.value.after.was=value.before.total
         remove=value.after.photo";
 
     let update = apply(rules, event("u", &row(1, "old"), &row(2, "new")))
@@ -40,8 +44,9 @@ fn change_to_after_also_applies_to_before() {
         value_of(&update),
         json!({
             "before": {"id": 1, "total": 1, "bio": "OLD", "share": 100, "was": null},
-            "after": {"id": 1, "total": 2, "bio": "NEW", "share": 50, "was": "1"},
+            "after": {"id": 1, "total": 2, "bio": "NEW", "share": 50, "was": 1},
             "op": "u",
+            "source": {},
         })
     );
     let rows = update.value_schema.as_ref().unwrap().fields();
@@ -70,6 +75,12 @@ fn update_that_leaves_the_filter_becomes_a_delete() {
         (rows, None, 50, Some("d")),
         (rows, Some(60), 50, None),
         (rows, Some(50), 150, Some("u")),
+        (
+            "keep.if=(value.op == 'd' ? value.before : value.after).total > 100",
+            Some(150),
+            50,
+            Some("d"),
+        ),
         (inserts, Some(150), 160, None),
         (changes, Some(150), 50, None),
         (
@@ -91,9 +102,10 @@ fn update_that_leaves_the_filter_becomes_a_delete() {
             expected,
             "{rules}: {before} {after}"
         );
-        assert!(changed.is_none_or(
-            |value| value["before"] == before && value["after"].is_null() == (value["op"] == "d")
-        ));
+        if let Some(delete) = changed.filter(|value| value["op"] == "d") {
+            let before = if before.is_null() { row(0, ()) } else { before };
+            assert_eq!((&delete["before"], &delete["after"]), (&before, &Json::Null));
+        }
     }
     assert_eq!(apply(rows, event("c", &Json::Null, &row(50, ()))), Ok(None));
 }
@@ -157,4 +169,59 @@ fn heartbeat_skips_the_expressions_on_rows() {
             ..heartbeat
         }
     );
+}
+
+#[test]
+fn filtered_update_without_a_key_for_its_delete_is_an_error() {
+    let update = ConnectRecord {
+        key: Value::Int32(1),
+        key_schema: None,
+        ..event("u", &Json::Null, &row(50, ()))
+    };
+
+    let outcome = apply("keep.if=value.op == 'd' || value.after.total > 100", update);
+
+    assert_contains(
+        &outcome.unwrap_err(),
+        &["before the transforms that change the key"],
+    );
+}
+
+#[test]
+fn delete_survives_a_rule_that_fails_on_the_zeros_of_its_row() {
+    let delete = || event("d", &row(0, "secret"), &Json::Null);
+    let rebuilt = "set.value.after={'id': value.after.id, 'total': 1}";
+
+    assert_eq!(
+        output("set.value.after.total=100 / value.after.total", delete())["before"]["total"],
+        0
+    );
+    assert_eq!(output(rebuilt, delete())["before"], row(1, ()));
+    assert_eq!(
+        output("set.value.after=coalesce(value.after, value.before)", delete())["before"],
+        row(0, "secret")
+    );
+}
+
+#[test]
+fn truncation_and_message_skip_the_rules_for_rows() {
+    let rules = "keep.if=value.op == 'd' || value.after.total > 100\nset.key.tenant='eu'\nset.value.after.x=string(key.id)";
+    let truncation = || ConnectRecord {
+        key: Value::Null,
+        key_schema: None,
+        ..event("t", &Json::Null, &Json::Null)
+    };
+    let message = record(&Json::Null, &json!({"op": "m", "source": {}, "message": {}}));
+
+    let passed = apply(rules, truncation()).unwrap().unwrap();
+    let insert = apply(rules, event("c", &Json::Null, &row(150, ())))
+        .unwrap()
+        .unwrap();
+
+    assert_eq!(
+        (passed.key, passed.value_schema),
+        (Value::Null, insert.value_schema)
+    );
+    assert_eq!(apply(rules, message.clone()), Ok(Some(message)));
+    assert_eq!(apply("keep.if=value.op != 't'", truncation()), Ok(None));
 }

@@ -34,6 +34,8 @@ fn logical_types_and_added_functions_have_their_documented_results() {
         "string(decimal(2) / 3).startsWith('0.6666666666666666666666666666666666')",
         "[2.5, -2.5, 2.4].map(x, int(decimals.round(x))) == [3, -3, 2] && string(decimals.round(1250, -2)) == '1300'",
         "string(decimals.round(1.005, 2)) == '1.01' && string(decimal('1e-8')) == '0.00000001'",
+        "decimals.round(2.5 * 1.19, 2) == 2.98 && decimals.round((value.id + 5) * 1.15, 1) == 8.1 && decimal(7 / 2) == 3.5",
+        "!'١'.matches(r'\\d') && 'a_1 b'.matches(r'^[\\w-]{1,255}\\b\\s\\S$') && r'\\d'.matches(r'^\\\\d$')",
         "value.id * 1.5 == 3 && value.id + 1u == 3 && value.weight == 0.1 && 7 / 2 == 3",
         "value.note == null && !has(value.note) && !has(value.note.a.b) && !has(value.other) && has(value.id)",
         "coalesce(value.note, value.note + '!', key.id, headers.other, 'x') == 'x' && coalesce(value.note) == null",
@@ -74,11 +76,21 @@ fn mismatch_is_an_error_with_position_and_types_but_no_data() {
     for (condition, expected) in [
         (
             "value.id == '2'",
-            "at column 10 (`== '2'`): `==` cannot be applied to (int, string)",
+            "at column 10 (`==`): `==` cannot be applied to (int, string)",
         ),
         ("value.email != 1", "(string, int)"),
         ("value.id in ['2']", "(int, string)"),
         ("value.note < 100", "(null, int); test for null"),
+        ("value.id == 'ada'", "(int, string)"),
+        ("headers.tenant == 1", "set `header.converter`"),
+        (
+            "parseTime('1/2/2' + string(value.id), 'd/M/yyyy') > now()",
+            "does not match",
+        ),
+        (
+            "parseTime('2026-01-01 +9' + string(value.id), 'yyyy-MM-dd Z') > now()",
+            "does not match",
+        ),
         ("value.day > 20000", "(timestamp, int)"),
         (
             "true &&\n  value.totl > 1",
@@ -126,21 +138,15 @@ fn validation_points_at_the_mistake() {
     for (condition, expected) in [
         ("value.id = 2", "at column 10 (`= 2`): write `==` to compare"),
         ("'é' == 'e' AND true", "at column 12 (`AND true`): write `&&`"),
-        (
-            "value.id >",
-            "at column 11 (the end): the expression is incomplete",
-        ),
-        (
-            "value.a == 'x",
-            "at column 12 (`'x`): the string has no closing quote",
-        ),
+        ("value.id >", "at column 11: the expression is incomplete"),
+        ("value.a == 'x", "at column 12: the string has no closing quote"),
         (
             "'é' == totl",
             "at column 8 (`totl`): `totl` is not one of the variables",
         ),
         (
             "topic.lowerAsci() == ''",
-            "at column 7 (`lowerAsci() == ''`): there is no function `lowerAsci`; did you mean `lowerAscii`?",
+            "at column 7 (`lowerAsci() ==`): there is no function `lowerAsci`; did you mean `lowerAscii`?",
         ),
         ("trim(topic) == ''", "write `x.trim()`"),
         ("topic.substring() == ''", "takes 1 or 2 argument(s)"),
@@ -155,10 +161,7 @@ fn validation_points_at_the_mistake() {
             "has `YYYY`, which is not one of yyyy",
         ),
         ("now().getHours('Mars/Base') > 0", "unknown time zone"),
-        (
-            "now() > timestamp('2026-01-31')",
-            "at column 9 (`timestamp('2026-01-31')`)",
-        ),
+        ("now() > timestamp('2026-01-31')", "at column 9 (`timestamp(`)"),
         ("hmac(topic) == ''", "needs the key `hmac.secret`"),
         ("offset > 0", "a predicate gets no `offset`"),
         ("has(value)", "has()"),

@@ -226,3 +226,68 @@ fn field_inside_a_list_is_not_silently_kept() {
         &["cannot remove `ssn`"],
     );
 }
+
+#[test]
+fn null_operand_never_makes_a_tombstone_or_takes_the_key() {
+    for target in ["value", "key"] {
+        let rules = format!(
+            "set.{target}=value.name + 'x'\nschema.{target}=string\nnull.operands=propagate\ntombstones=drop"
+        );
+
+        assert_contains(&apply(&rules, item()).unwrap_err(), &["(null, string)"]);
+    }
+    let made = apply("set.value=value.id == 7 ? null : value\nremove=value.id", item())
+        .unwrap()
+        .unwrap();
+    assert_eq!((made.value, made.value_schema), (Value::Null, None));
+}
+
+#[test]
+fn row_and_its_tombstone_get_the_same_key() {
+    let schemaless = record(&Json::Null, &json!({"id": 1})).value;
+    for (rule, key, expected) in [
+        ("set.key.at=topic", Value::Null, json!({"at": "orders"})),
+        ("set.key=topic + '.'", Value::Null, json!("orders.")),
+        ("set.key='eu-' + key", "a".into(), json!("eu-a")),
+        ("set.key.at=topic", schemaless, json!({"id": 1, "at": "orders"})),
+    ] {
+        let tombstone = ConnectRecord::of_value("orders".into(), None, Value::Null);
+
+        let [row, tombstone] = [item(), tombstone].map(|record| {
+            let changed = apply(
+                rule,
+                ConnectRecord {
+                    key: key.clone(),
+                    ..record
+                },
+            )
+            .unwrap()
+            .unwrap();
+            to_json(changed.key_schema.as_ref(), &changed.key, true)
+        });
+
+        assert_eq!((&row, &row["payload"]), (&tombstone, &expected), "{rule}");
+    }
+}
+
+#[test]
+fn entry_of_a_map_keeps_the_schema_of_the_others() {
+    let map = json!({"type": "map", "keys": {"type": "string"}, "values": fields("ssn string")});
+    let input = || record(&map, &json!({"home": {"ssn": "1"}, "work": {"ssn": "2"}}));
+
+    assert_eq!(
+        output("set.value.home.ssn=''", input()),
+        json!({"home": {"ssn": ""}, "work": {"ssn": "2"}})
+    );
+    assert_contains(
+        &apply("remove=value.home.ssn", input()).unwrap_err(),
+        &["all entries of a map have one schema"],
+    );
+}
+
+#[test]
+fn arithmetic_for_a_decimal_target_is_decimal() {
+    let changed = output("set.value.x=value.id / 100\nschema.value.x=decimal(2)", item());
+
+    assert_eq!(changed["x"], json!(0.07));
+}
