@@ -1,22 +1,25 @@
 //! The transform `Compute`. All of its expressions read the input record, so their order does not matter.
 //!
-//! `config` parses the keys, and `rules` selects those that apply to a kind of record. For each pair of input schemas,
-//! `plan` derives the output's. An `assignment` is evaluated, `fit` converts its result, and `edit` writes it.
+//! `config` parses the keys, and `rules` selects those that apply to a kind of record. `filter` decides whether the
+//! record is kept. For each pair of input schemas, `plan` derives the output's. An `assignment` is evaluated, `fit`
+//! converts its result, and `edit` writes it. `exposure` refuses a record in which hidden data would remain.
 
 mod assignment;
 mod config;
 mod edit;
+mod exposure;
+mod filter;
 mod fit;
 mod plan;
 mod rules;
 mod target;
-mod updates;
 
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, Result, Transform};
 
 pub(crate) use self::config::config_def;
 use self::config::{Settings, Tombstones};
+use self::filter::Verdict;
 use self::rules::{RecordKind, Rules};
 use crate::context::Context;
 use crate::path::Input;
@@ -61,18 +64,15 @@ impl Transform for Compute {
             kind => &mut self.rules[kind as usize],
         };
 
-        if let Some(keep) = &rules.keep
-            && !keep.test(input, &context)?
+        match rules
+            .filter
+            .as_ref()
+            .map_or(Ok(Verdict::Keep), |filter| filter.decide(input, &context))?
         {
-            if !settings.deletes_filtered_rows {
-                return Ok(false);
-            }
-            let Some(delete) = updates::as_delete(keep, input, &context)? else {
-                return Ok(false);
-            };
-            record.value = delete;
+            Verdict::Keep => {}
+            Verdict::Drop => return Ok(false),
+            Verdict::Replace(value) => record.value = value,
         }
-
         rules.change(record, offset, &context)?;
         Ok(true)
     }
@@ -84,7 +84,7 @@ impl Transform for Compute {
             .iter()
             .map(|assignment| &assignment.expression);
         assigned
-            .chain(self.settings.keep.as_deref())
+            .chain(self.settings.filter.iter().map(|filter| &filter.condition))
             .all(|expression| !expression.reads.is_volatile)
     }
 }

@@ -39,6 +39,7 @@ pub(crate) struct Expression {
 pub(crate) struct Reads {
     pub(crate) paths: BTreeSet<Path>,
     pub(crate) has_metadata: bool,
+    pub(crate) has_hmac: bool,
     /// Whether it calls `now()` or `uuid()`.
     pub(crate) is_volatile: bool,
 }
@@ -232,10 +233,12 @@ fn syntax_error(source: &str, errors: &[cel::ParseError]) -> String {
         "and" | "or" | "not" => "write `&&`, `||` and `!` for the logical operators",
         _ if rest.starts_with('=') => "write `==` to compare",
         _ if rest.starts_with(['\'', '"']) && message.contains("token recognition") => {
-            "the string has no closing quote, or an invalid escape; write a pattern with backslashes as `r'\\d'`"
+            "the string has no closing quote, or an invalid escape; write a pattern with backslashes as `r'\\d'`, doubled in a properties file"
         }
         _ if rest.trim().is_empty() => "the expression is incomplete",
-        _ => "invalid syntax",
+        _ => {
+            "invalid syntax; CEL writes `x != 1`, `x == null`, `x in [1, 2]`, `x.startsWith('a')` and `coalesce(x, 0)`"
+        }
     };
     format!("{}: {problem}", position(source, at))
 }

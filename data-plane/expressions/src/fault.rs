@@ -82,7 +82,7 @@ impl fmt::Display for Fault<'_> {
                 )?;
                 f.write_str(match kind {
                     Kind::String | Kind::Bytes => {
-                        "; if it is JSON, read it with a converter such as `JsonConverter`"
+                        "; only a converter such as `JsonConverter` can parse JSON, and only a whole key or value"
                     }
                     _ => "; correct the path",
                 })

@@ -60,6 +60,12 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// Returns a field of the value.
+    #[inline]
+    pub(crate) fn field(self, name: &str, context: &Context<'_>) -> Option<&'a Value> {
+        Some(self.side(Side::Value).child(name, context).ok()?.value)
+    }
+
     pub(crate) fn side(self, side: Side) -> Stored<'a> {
         Stored {
             value: if side == Side::Key {

@@ -249,15 +249,20 @@ pub(crate) fn widen(number: f32) -> f64 {
 }
 
 fn read_time(temporal: Temporal, value: &Value) -> Outcome<'static> {
+    // PostgreSQL's infinities keep their text in a zoned timestamp, but must still compare.
+    match value.as_str() {
+        Some("infinity") => return Ok(Val::from_millis(i64::MAX)),
+        Some("-infinity") => return Ok(Val::from_millis(i64::MIN)),
+        _ => {}
+    }
+
     let time = temporal.read(value);
-    Ok(
-        match time.ok_or(Problem::Invalid("is no valid date or time, or is infinite"))? {
-            Time::Date(days) => Val::Timestamp(i128::from(days) * NANOS_PER_DAY),
-            Time::OfDay(nanos) => Val::Duration(nanos.into()),
-            Time::Local(wall) => Val::Timestamp(wall.0.total_nanos()),
-            Time::Instant(moment) => Val::Timestamp(moment.total_nanos()),
-        },
-    )
+    Ok(match time.ok_or(Problem::Invalid("is no valid date or time"))? {
+        Time::Date(days) => Val::Timestamp(i128::from(days) * NANOS_PER_DAY),
+        Time::OfDay(nanos) => Val::Duration(nanos.into()),
+        Time::Local(wall) => Val::Timestamp(wall.0.total_nanos()),
+        Time::Instant(moment) => Val::Timestamp(moment.total_nanos()),
+    })
 }
 
 fn read_struct(fields: &Struct) -> Val<'_> {

@@ -9,6 +9,7 @@ use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConfigWarning, SchemaRef}
 use towpath_connector_kit::change_events::Placeholder;
 
 use super::assignment::Assignment;
+use super::filter::Filter;
 use super::target::{Target, parse_schema};
 use crate::context;
 use crate::expression::{Expression, Options};
@@ -31,12 +32,11 @@ type Problems = Vec<(String, String)>;
 
 #[derive(Debug)]
 pub(super) struct Settings {
-    pub(super) keep: Option<Arc<Expression>>,
+    pub(super) filter: Option<Arc<Filter>>,
     /// In the order of their targets.
     pub(super) assignments: Vec<Arc<Assignment>>,
     pub(super) removals: Vec<Target>,
     pub(super) tombstones: Tombstones,
-    pub(super) deletes_filtered_rows: bool,
     pub(super) placeholder: Option<Placeholder>,
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn config_def() -> ConfigDef {
             .doc("Whether an assignment that meets a null operand fails the record, or has a null result."),
         choice(FILTERED_UPDATES, &["delete", "drop"]).low().doc(
             "What happens to a change event whose update takes a row out of `keep.if`. `delete` turns it into a delete \
-             event, if `keep.if` keeps those.",
+             event, unless `keep.if` drops those.",
         ),
         ConfigKey::password(HMAC_SECRET).default_null().doc("The secret of the function `hmac`."),
         context::placeholder_key(),
@@ -115,11 +115,9 @@ impl Settings {
             return Err(parser.problems);
         }
 
-        let filters_rows = |keep: &Expression| keep.reads.has_field("after");
+        let may_delete_updates = text(FILTERED_UPDATES) != Some("drop");
         Ok(Self {
-            deletes_filtered_rows: text(FILTERED_UPDATES) != Some("drop")
-                && keep.as_ref().is_some_and(filters_rows),
-            keep: keep.map(Arc::new),
+            filter: keep.map(|condition| Arc::new(Filter::new(condition, may_delete_updates))),
             assignments: assignments.into_iter().map(Arc::new).collect(),
             removals,
             tombstones: match text(TOMBSTONES) {
@@ -263,6 +261,12 @@ impl<'a> Parser<'a> {
             .map(str::trim);
         let mut removals = Vec::new();
         for text in listed.filter(|text| !text.is_empty()) {
+            if [" value.", " key.", " header."]
+                .iter()
+                .any(|next| text.replace(char::is_whitespace, " ").contains(next))
+            {
+                self.reject(REMOVE, "separate the paths with commas".to_owned());
+            }
             match self.check(REMOVE, Target::parse(text)) {
                 Some(target @ Target::Header(_)) => removals.push(target),
                 Some(target @ Target::Field(..)) if text.contains('.') => {

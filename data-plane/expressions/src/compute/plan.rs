@@ -5,7 +5,6 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use towpath_builtins::transforms::SchemaCache;
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Type};
-use towpath_connector_kit::change_events::row_schema_by_fields;
 
 use super::assignment::Assignment;
 use super::edit::{self, is_container};
@@ -117,7 +116,6 @@ impl Plan {
         for target in removals {
             after_removals.push(match target {
                 Target::Field(side, names) if let Some(whole) = &mut schemas[*side as usize] => {
-                    check_removal(whole, target, names)?;
                     *whole = replaced(whole, names, None)?;
                     Some(Arc::clone(whole))
                 }
@@ -146,9 +144,7 @@ fn marker(name: &str) -> SchemaRef {
 /// Returns the key's schema before the assignments. A new key has one unless it is made from a schemaless value, so a
 /// tombstone gets the same key as its row.
 fn starting_key_schema(record: &ConnectRecord, assignments: &[Arc<Assignment>]) -> Result<Option<SchemaRef>> {
-    let of_key = assignments
-        .iter()
-        .filter(|one| matches!(one.target, Target::Field(Side::Key, _)));
+    let of_key = assignments.iter().filter(|one| one.target.is_in_key());
     let Some(first) = of_key.clone().next() else {
         return Ok(record.key_schema.clone());
     };
@@ -223,6 +219,15 @@ fn slot(assignment: &Assignment, input: &Schemas, output: &Schemas) -> Result<Sl
                 ..fixed(with_optional(&copied, is_optional)?)
             }
         }
+        // A hash is no UUID, JSON or enum label, and is longer than many columns.
+        (None, None, Some(existing))
+            if assignment.expression.reads.has_hmac && existing.kind() == Type::String =>
+        {
+            fixed(with_optional(
+                &Schema::required(Type::String),
+                existing.is_optional(),
+            )?)
+        }
         (None, None, Some(existing)) => fixed(Arc::clone(existing)),
         (None, None, None) => fixed(Schema::optional(Type::String)),
     })
@@ -291,16 +296,4 @@ fn replaced(schema: &SchemaRef, names: &[Arc<str>], new: Option<&SchemaRef>) -> 
         }
     }
     builder.build()
-}
-
-/// A field that the record lacks is no error, because topics differ. But a column of a change event would be left in.
-fn check_removal(whole: &SchemaRef, target: &Target, names: &[Arc<str>]) -> Result<()> {
-    let row = row_schema_by_fields(whole).filter(|_| schema_at(whole, names).is_none());
-    if row.is_some_and(|row| schema_at(row, names).is_some()) {
-        let meant = Target::Field(Side::Value, [&["after".into()], names].concat());
-        return Err(ConnectorError::data(format!(
-            "`remove` has `{target}`, but the record is a change event; write `{meant}`, which also covers `before`"
-        )));
-    }
-    Ok(())
 }

@@ -64,6 +64,10 @@ impl Target {
         matches!(self, Self::Field(_, names) if names.is_empty())
     }
 
+    pub(super) fn is_in_key(&self) -> bool {
+        matches!(self, Self::Field(Side::Key, _))
+    }
+
     pub(super) fn is_value_field(&self) -> bool {
         matches!(self, Self::Field(Side::Value, names) if !names.is_empty())
     }

@@ -145,7 +145,12 @@ impl<'a> Compiler<'a> {
             _ => {
                 let whole = [&[name], names].concat().join(".");
                 let unknown = || {
-                    let advice = format!("write a field as `value.{whole}`, and text as `'{whole}'`");
+                    let keyword = name.to_lowercase();
+                    let advice = if ["null", "true", "false"].contains(&&*keyword) {
+                        format!("write `{keyword}`")
+                    } else {
+                        format!("write a field as `value.{whole}`, and text as `'{whole}'`")
+                    };
                     (
                         at,
                         format!("`{name}` is not one of the variables {VARIABLES} and `offset`; {advice}"),
@@ -245,6 +250,7 @@ impl<'a> Compiler<'a> {
         });
         let function = found.map_err(|problem| (at, problem))?;
         self.reads.is_volatile |= function.is_volatile;
+        self.reads.has_hmac |= name == "hmac";
 
         let form = match constants(&arguments).filter(|_| !function.is_volatile) {
             Some(constants) => Form::Constant(

@@ -279,7 +279,7 @@ fn decide<'a>(decisive: bool, operands: impl Iterator<Item = Result<bool, Fault<
             Ok(value) if value == decisive => return Ok(Val::Bool(decisive)),
             // Prefer another fault to a null, which `coalesce` and `null.operands` would accept.
             Err(fault) if worst.is_none_or(|worst| worst.problem.is_null() && !fault.problem.is_null()) => {
-                worst = Some(fault)
+                worst = Some(fault);
             }
             Ok(_) | Err(_) => {}
         }

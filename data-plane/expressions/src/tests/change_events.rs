@@ -58,10 +58,77 @@ fn change_to_after_also_applies_to_before() {
 }
 
 #[test]
-fn removing_a_column_from_the_envelope_instead_of_the_row_is_an_error() {
-    let message = apply("remove=value.bio", event("c", &Json::Null, &row(1, "a"))).unwrap_err();
+fn hidden_field_may_not_remain_at_another_path() {
+    let insert = || event("c", &Json::Null, &row(1, "a"));
+    let schemaless = record(
+        &Json::Null,
+        &json!({"op": "d", "before": row(1, "a"), "after": null}),
+    );
+    let flat = || ConnectRecord {
+        key: insert().key,
+        key_schema: insert().key_schema,
+        ..record(&Json::Null, &row(1, "a"))
+    };
 
-    assert_contains(&message, &["write `value.after.bio`"]);
+    for (rules, input, expected) in [
+        ("remove=value.bio", insert(), "as `value.after.bio`"),
+        ("remove=value.bio", schemaless, "as `value.before.bio`"),
+        ("remove=value.after.bio", flat(), "as `value.bio`"),
+        ("remove=value.after.id", insert(), "`set.key.id=key.id`"),
+        ("set.value.after.id=-value.after.id", insert(), "`set.key.id`"),
+        (
+            "set.value.id=hmac(string(value.id))\nhmac.secret=s",
+            flat(),
+            "`set.key.id`",
+        ),
+    ] {
+        assert_contains(&apply(rules, input).unwrap_err(), &[expected]);
+    }
+    assert!(apply("remove=value.bio,value.after.bio", insert()).is_ok());
+    assert!(apply("remove=value.after.id\nset.key.id=key.id", insert()).is_ok());
+}
+
+#[test]
+fn hashed_key_is_a_plain_string_and_leaves_no_header() {
+    let mut schema = fields("id string");
+    schema["fields"][0]["name"] = "io.debezium.data.Uuid".into();
+    let mut input = record(&schema, &json!({"id": "new"}));
+    (input.key, input.key_schema) = (input.value.clone(), input.value_schema.clone());
+    input.headers.add("__debezium.oldkey", None, "old".into());
+
+    let changed = apply(
+        "set.key.id=hmac(key.id)\nset.value.id=hmac(value.id)\nhmac.secret=s",
+        input,
+    )
+    .unwrap()
+    .unwrap();
+
+    assert_eq!(changed.key, changed.value);
+    assert_eq!(changed.key_schema.unwrap().fields()[0].schema.name(), None);
+    assert!(changed.headers.is_empty());
+}
+
+#[test]
+fn delete_passes_a_condition_on_the_new_row_without_the_data_that_it_excludes() {
+    let before = |rules: &str, row: Json| {
+        apply(rules, event("d", &row, &Json::Null))
+            .unwrap()
+            .map(|kept| value_of(&kept)["before"].clone())
+    };
+
+    for rules in [
+        "keep.if=value.after.total > 100",
+        "keep.if=has(value.after.total) && value.after.total > 100",
+    ] {
+        assert_eq!(before(rules, row(150, "a")), Some(row(150, "a")));
+        assert_eq!(before(rules, row(50, "excluded")), Some(row(0, ())));
+    }
+    for rules in [
+        "keep.if=has(value.after)",
+        "keep.if=value.op != 'd' && value.after.total > 100",
+    ] {
+        assert_eq!(before(rules, row(150, "a")), None);
+    }
 }
 
 #[test]
@@ -84,11 +151,12 @@ fn update_that_leaves_the_filter_becomes_a_delete() {
         (inserts, Some(150), 160, None),
         (changes, Some(150), 50, None),
         (
-            "keep.if=has(value.after) && value.after.total > 100",
+            "keep.if=value.op != 'd' && value.after.total > 100",
             Some(150),
             50,
             None,
         ),
+        ("keep.if=value.after.total > 100", None, 50, Some("d")),
         (&explicit, Some(150), 50, None),
     ] {
         let before = before.map_or(Json::Null, |total| row(total, ()));

@@ -214,6 +214,10 @@ fn every_wrong_key_is_reported() {
             "remove: `topic` is no field or header",
         ],
     );
+    assert_contains(
+        &problems("remove=value.a value.b"),
+        &["separate the paths with commas"],
+    );
     assert_contains(&problems("tombstones=keep"), &["has nothing to do"]);
 }
 
