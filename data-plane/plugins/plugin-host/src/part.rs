@@ -112,7 +112,7 @@ impl Part {
     fn connect(&self, host: &Host) -> Result<Session, RequestError> {
         let wanted = PluginSpec::new(&self.plugin, &self.plugin.class, &self.config);
         // Turn a failed restart into an error that cannot be tolerated, because the record is not at fault.
-        Session::start(host, wanted, self.kind).map_err(|error| match error {
+        Session::start(host, wanted, self.kind, &self.config).map_err(|error| match error {
             RequestError::Thrown(thrown) if self.has_started => {
                 unreachable_process(&failure::thrown(thrown)).into()
             }

@@ -2,6 +2,7 @@
 //! Values are tagged, and a struct's values are in field order. `docs/reference/plugin-protocol.md` specifies the format.
 
 mod edited;
+mod number;
 mod plain;
 mod read;
 mod write;

@@ -161,7 +161,7 @@ impl Running {
             Frame::Records(bytes) => self.records.read(bytes)?,
             Frame::Message(FromHost::Records { records }) => {
                 let records = records.into_iter().map(|record| self.plain.record(record));
-                records.collect()
+                records.collect::<Result<_>>()?
             }
             Frame::Message(FromHost::Error(thrown)) => return Err(failure::thrown(thrown)),
             Frame::Message(other) => return Err(failure::unexpected(&other)),

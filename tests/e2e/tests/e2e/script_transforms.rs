@@ -103,6 +103,23 @@ fn offline_edit_keeps_the_schema_and_every_digit_of_the_other_fields() {
 }
 
 #[test]
+fn offline_edit_of_a_long_integer_is_kept_and_one_of_a_placeholder_is_not() {
+    let unchanged = "__debezium_unavailable_value";
+    let cases = json!([{
+        "in": schemaless(&json!({"ns": 1_700_000_000_123_456_010_i64, "texts": {"a": "a", "b": unchanged}})),
+        "out": {"value": {"ns": 1_700_000_000_123_456_000_i64, "texts": {"a": "A", "b": unchanged}}},
+    }]);
+
+    let rule = r#"order.update(ns=order["ns"] // 1000 * 1000, texts={k: v.upper() for k, v in order["texts"].items()})"#;
+    check(
+        &[(RULE, rule), (SCHEMAS, "{}")],
+        &sink_test(&cases),
+        0,
+        &["1 passed"],
+    );
+}
+
+#[test]
 fn offline_predicate_gets_json_records() {
     let edits = [
         ("transformation", "predicate"),

@@ -1,7 +1,7 @@
 //! One connection on which a transformation, predicate or converter has been started, in either record format.
 
 use towpath_connect::transform::RecordOrigin;
-use towpath_connect::{ConnectRecord, ConnectorError, SinkRecord, TimestampType};
+use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, SinkRecord, TimestampType};
 
 use crate::failure;
 use crate::link::{self, Frame, LinkError};
@@ -38,7 +38,12 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn start(host: &Host, wanted: PluginSpec<'_>, kind: HostedKind) -> Result<Self, RequestError> {
+    pub(super) fn start(
+        host: &Host,
+        wanted: PluginSpec<'_>,
+        kind: HostedKind,
+        config: &ConfigMap,
+    ) -> Result<Self, RequestError> {
         let mut session = Self {
             connection: RoundTrips::open(host, SinkRecordWriter::default())?,
             json: None,
@@ -54,7 +59,7 @@ impl Session {
                     "a converter cannot ask for `json_records`; it must use the binary record format";
                 return Err(ConnectorError::config(message).into());
             }
-            session.json = Some(EditedRecords::new(&started.schemas)?);
+            session.json = Some(EditedRecords::new(config, &started.schemas)?);
         }
         Ok(session)
     }

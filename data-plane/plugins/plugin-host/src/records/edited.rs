@@ -5,17 +5,22 @@
 //! inferred from a value.
 
 mod declared;
-mod number;
+mod precision;
 mod value;
 
 use serde::Serialize;
 use serde_json::Value as Json;
 use towpath_builtins::transforms::SchemaCache;
-use towpath_connect::{ConnectRecord, ConnectorError, Header, Headers, Result, SchemaRef, Value};
+use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, Header, Headers, Result, SchemaRef, Value};
+use towpath_connector_kit::change_events::{Placeholder, UNCHANGED};
 
 use self::declared::Declared;
+use self::precision::Precision;
 use self::value::{Reader, Sent};
 use super::plain;
+
+/// The transform's setting that repeats a CDC source's setting of the same name.
+const PLACEHOLDER: &str = "unavailable.value.placeholder";
 
 /// The record that a transform or predicate receives.
 #[derive(Serialize)]
@@ -27,6 +32,7 @@ pub(crate) struct PlainPartRecord<'a> {
     key: Json,
     value: Json,
     headers: Vec<(&'a str, Json)>,
+    precision: Json,
 }
 
 impl<'a> PlainPartRecord<'a> {
@@ -39,6 +45,7 @@ impl<'a> PlainPartRecord<'a> {
             key: plain::json(record.key_schema.as_ref(), &record.key)?,
             value: plain::json(record.value_schema.as_ref(), &record.value)?,
             headers: plain::headers(record)?,
+            precision: Precision::probes(),
         })
     }
 }
@@ -67,6 +74,7 @@ impl std::fmt::Debug for EditedRecord {
 pub(crate) struct EditedRecords {
     key: Side,
     value: Side,
+    placeholder: Option<Placeholder>,
 }
 
 /// The output schemas of either keys or values.
@@ -78,8 +86,8 @@ struct Side {
 }
 
 impl EditedRecords {
-    /// Creates a reader from the `schemas` of the transform's `started` message.
-    pub(crate) fn new(schemas: &serde_json::Map<String, Json>) -> Result<Self> {
+    /// Creates a reader from the transform's settings, and the `schemas` of its `started` message.
+    pub(crate) fn new(config: &ConfigMap, schemas: &serde_json::Map<String, Json>) -> Result<Self> {
         let declared = Declared::parse(schemas)?;
         let side = |name| Side {
             name,
@@ -89,6 +97,7 @@ impl EditedRecords {
         Ok(Self {
             key: side("key"),
             value: side("value"),
+            placeholder: Placeholder::from_setting(config.get(PLACEHOLDER).unwrap_or(UNCHANGED).trim()),
         })
     }
 
@@ -104,7 +113,8 @@ impl EditedRecords {
             _ => return Err(invalid("record", "an object or null")),
         };
 
-        let reader = Reader::new(sent);
+        let precision = Precision::from_echo(members.get(precision::MEMBER));
+        let reader = Reader::new(sent, precision, self.placeholder.as_ref());
         let mut record = sent.clone();
         // Amend the schemas even if the key or value is omitted, so that omitting it equals returning it unchanged.
         (record.key_schema, record.key) = self.key.read(&reader, Sent::key(sent), members.get("key"))?;
@@ -114,7 +124,7 @@ impl EditedRecords {
 
         for (name, json) in &members {
             match name.as_str() {
-                "key" | "value" | "offset" => {}
+                "key" | "value" | "offset" | precision::MEMBER => {}
                 "topic" => record.topic = json.as_str().ok_or_else(|| invalid(name, "a string"))?.into(),
                 "partition" => record.partition = optional_integer(name, json)?,
                 "timestamp" => record.timestamp = optional_integer(name, json)?,
@@ -170,7 +180,8 @@ fn headers(reader: &Reader<'_>, sent: &Headers, json: &Json) -> Result<Headers> 
             return Err(malformed());
         };
         let is_named = |header: &&Header| *header.key == **name;
-        let is_unchanged = |header: &&Header| is_named(header) && Sent::header(header).is_unchanged(json);
+        let is_unchanged =
+            |header: &&Header| is_named(header) && reader.is_unchanged(Sent::header(header), json);
         if let Some(index) = unmatched.iter().position(is_unchanged) {
             let header = unmatched.remove(index);
             headers.add(name.as_str(), header.schema.clone(), header.value.clone());
@@ -178,12 +189,15 @@ fn headers(reader: &Reader<'_>, sent: &Headers, json: &Json) -> Result<Headers> 
         }
 
         // A header's schema is usually inferred from its value, so keep it only if the new value fits.
-        let typed = sent.iter().find(is_named).and_then(|header| {
-            let value = reader.read("header", Sent::header(header), header.schema.as_ref(), json);
-            Some((header.schema.clone(), value.ok()?))
-        });
-        let (schema, value) = typed.unwrap_or_else(|| (None, plain::value(json.clone())));
-        headers.add(name.as_str(), schema, value);
+        let original = sent
+            .iter()
+            .find(is_named)
+            .map_or(Sent::new(None, None), Sent::header);
+        let path = format!("header.{name}");
+        match reader.read(&path, original, original.schema, json) {
+            Ok(value) => headers.add(name.as_str(), original.schema.cloned(), value),
+            Err(_) => headers.add(name.as_str(), None, reader.read(&path, original, None, json)?),
+        }
     }
     Ok(headers)
 }

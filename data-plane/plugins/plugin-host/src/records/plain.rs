@@ -10,6 +10,7 @@ use towpath_connect::{
     ConnectRecord, ConnectorError, Map, OffsetMap, Result, SchemaRef, SinkRecord, SourceRecord, Type, Value,
 };
 
+use super::number;
 use crate::messages::PlainRecord;
 
 /// Converts JSON source records. Caches the last source partition, so that its records share one allocation.
@@ -19,38 +20,54 @@ pub(crate) struct PlainRecords {
 }
 
 impl PlainRecords {
-    pub(crate) fn record(&mut self, plain: PlainRecord) -> SourceRecord {
+    pub(crate) fn record(&mut self, plain: PlainRecord) -> Result<SourceRecord> {
         if self.partition.as_deref() != plain.source_partition.as_ref() {
             self.partition = plain.source_partition.map(Arc::new);
         }
-        let mut record = ConnectRecord::of_value(plain.topic.into(), None, value(plain.value));
-        record.key = value(plain.key);
+        let mut record = ConnectRecord::of_value(plain.topic.into(), None, value("value", plain.value)?);
+        record.key = value("key", plain.key)?;
         record.timestamp = plain.timestamp;
-        SourceRecord {
+        Ok(SourceRecord {
             record,
             source_partition: self.partition.clone(),
             source_offset: plain.source_offset,
-        }
+        })
     }
 }
 
-/// Converts JSON the way `JsonConverter` does without a schema.
-pub(super) fn value(json: Json) -> Value {
-    match json {
+/// Converts JSON to a value without a schema. `path` names it in errors.
+pub(super) fn value(path: &str, json: Json) -> Result<Value> {
+    Ok(match json {
         Json::Null => Value::Null,
         Json::Bool(flag) => Value::Boolean(flag),
-        Json::Number(number) => match number.as_i64() {
-            Some(number) => Value::Int64(number),
-            None => Value::Float64(number.as_f64().unwrap_or(f64::NAN)),
-        },
+        Json::Number(number) => schemaless_number(&number).ok_or_else(|| {
+            ConnectorError::data(format!(
+                "the plugin returned a number in `{path}` that fits neither a 64-bit integer nor a double; return it \
+                 as a string"
+            ))
+        })?,
         Json::String(text) => Value::string(text),
-        Json::Array(elements) => Value::Array(elements.into_iter().map(value).collect()),
-        Json::Object(members) => {
-            let members = members.into_iter();
-            let entry = |(name, member)| (Value::string(name), value(member));
-            Value::Map(members.map(entry).collect::<Map>())
+        Json::Array(elements) => {
+            let elements = elements.into_iter().map(|element| value(path, element));
+            Value::Array(elements.collect::<Result<_>>()?)
         }
+        Json::Object(members) => {
+            let entry = |(name, member)| Ok((Value::string(name), value(path, member)?));
+            Value::Map(members.into_iter().map(entry).collect::<Result<Map>>()?)
+        }
+    })
+}
+
+/// Returns `None` if the number overflows a double, or is an integer that would lose digits as one.
+fn schemaless_number(json: &serde_json::Number) -> Option<Value> {
+    if let Some(integer) = json.as_i64() {
+        return Some(Value::Int64(integer));
     }
+    let text = json.as_str();
+    let double = json.as_f64()?;
+    // JavaScript prints a double below 1e21 as an integer.
+    let fits = !number::is_integer(text) || number::is_equal(text, &format!("{double:e}"));
+    fits.then_some(Value::Float64(double))
 }
 
 /// A sink record as JSON.

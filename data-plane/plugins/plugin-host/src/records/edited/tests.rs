@@ -82,7 +82,7 @@ fn apply(
 ) -> Result<Option<ConnectRecord>> {
     let mut json = serde_json::to_value(PlainPartRecord::new(record, Some(9))?).unwrap();
     edit(&mut json);
-    EditedRecords::new(schemas.as_object().unwrap())?.read(record, EditedRecord(json))
+    EditedRecords::new(&ConfigMap::new(), schemas.as_object().unwrap())?.read(record, EditedRecord(json))
 }
 
 fn edited(record: &ConnectRecord, edit: impl FnOnce(&mut Json)) -> ConnectRecord {
@@ -212,7 +212,10 @@ fn value_that_does_not_fit_is_a_data_error_without_the_value() {
         ("note", "777", "the type STRING"),
         ("counts", "{\"1\":2}", "the type MAP"),
     ] {
-        let edit = |record: &mut Json| record["value"][name] = json.parse().unwrap();
+        let edit = |record: &mut Json| {
+            degrade(record);
+            record["value"][name] = json.parse().unwrap();
+        };
         let error = apply(&order(), &json!({}), edit).unwrap_err();
         let text = error.to_string();
 
@@ -367,4 +370,139 @@ fn header_keeps_its_schema_while_its_value_fits() {
     expected.add("n", None, "text".into());
     expected.add("new", None, Value::Boolean(true));
     assert_eq!(edited(&order(), |json| json["headers"] = pairs).headers, expected);
+}
+
+/// Returns a record whose value has the one field `n`, with and without a schema.
+fn with_field(schema: SchemaRef, value: &Value) -> [ConnectRecord; 2] {
+    let (schema, row) = structure(SchemaBuilder::new_struct(), vec![("n", schema, value.clone())]);
+    let map = Value::Map([(Value::from("n"), value.clone())].into_iter().collect());
+    [
+        ConnectRecord::of_value("t".into(), Some(schema), row),
+        ConnectRecord::of_value("t".into(), None, map),
+    ]
+}
+
+fn only_field(record: &ConnectRecord) -> &Value {
+    let in_map = record.value.as_map().and_then(|map| map.get("n"));
+    in_map.unwrap_or_else(|| field(record, "n"))
+}
+
+#[test]
+fn edited_placeholder_comes_back_as_the_placeholder() {
+    let texts = SchemaBuilder::array(Schema::required(Type::String));
+    for (schema, sent, edit) in [
+        (
+            Schema::required(Type::String),
+            UNCHANGED.into(),
+            json!(UNCHANGED.to_uppercase()),
+        ),
+        (Schema::optional(Type::String), UNCHANGED.into(), Json::Null),
+        (
+            Schema::required(Type::Bytes),
+            Value::Bytes(UNCHANGED.into()),
+            json!("AQ=="),
+        ),
+        (
+            texts.build().unwrap(),
+            Value::Array(vec![UNCHANGED.into()]),
+            json!([UNCHANGED, "new"]),
+        ),
+    ] {
+        for record in with_field(schema, &sent) {
+            assert_eq!(edited(&record, |json| json["value"]["n"] = edit.clone()), record);
+        }
+    }
+}
+
+#[test]
+fn retyped_placeholder_is_kept_or_is_a_data_error() {
+    let [record, _] = with_field(Schema::required(Type::Bytes), &Value::Bytes(UNCHANGED.into()));
+    let retype = |kind: &str, new: Json| {
+        apply(&record, &json!({"value.n": {"type": kind}}), |json| {
+            json["value"]["n"] = new
+        })
+    };
+
+    let hashed = retype("string", json!("a hash")).unwrap().unwrap();
+    assert_eq!(only_field(&hashed), &UNCHANGED.into());
+    let error = retype("int32", json!(28)).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Data);
+    assert!(
+        error.message().contains("`value.n` has the placeholder"),
+        "{error}"
+    );
+}
+
+#[test]
+fn placeholder_is_the_one_that_the_transform_is_configured_with() {
+    let config = [(PLACEHOLDER, "same")].into_iter().collect();
+    let mut records = EditedRecords::new(&config, &serde_json::Map::new()).unwrap();
+    for (sent, expected) in [("same", "same"), (UNCHANGED, "new")] {
+        let [record, _] = with_field(Schema::required(Type::String), &sent.into());
+        let result = records.read(&record, EditedRecord(json!({"value": {"n": "new"}})));
+        assert_eq!(only_field(&result.unwrap().unwrap()), &expected.into());
+    }
+}
+
+#[test]
+fn rounded_digits_are_an_edit_only_from_a_plugin_that_keeps_integers_exact() {
+    for (sent, returned) in [
+        (1_700_000_000_123_456_010_i64, 1_700_000_000_123_456_000_i64),
+        (9_007_199_254_740_993, 9_007_199_254_740_992),
+    ] {
+        for record in with_field(Schema::required(Type::Int64), &Value::Int64(sent)) {
+            let like_python = edited(&record, |json| {
+                degrade(&mut json["precision"][2]);
+                json["value"]["n"] = returned.into();
+            });
+            assert_eq!(only_field(&like_python), &Value::Int64(returned));
+            assert_eq!(edited(&record, degrade), record);
+
+            let without_probes = |json: &mut Json| *json = json!({"value": {"n": returned}});
+            let error = apply(&record, &json!({}), without_probes).unwrap_err();
+            assert!(error.kind().breaks_pipeline(), "{error}");
+            assert!(error.message().contains("copy the member `precision`"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn rounded_copy_of_a_long_number_is_a_data_error() {
+    for long in [LONG, 1_700_000_000_000_000_001] {
+        for record in with_field(Schema::required(Type::Int64), &Value::Int64(long)) {
+            let schemas = json!({"value.copy": {"type": "int64"}});
+            let copy = |json: &mut Json| json["value"]["copy"] = json["value"]["n"].clone();
+            apply(&record, &schemas, copy).unwrap();
+
+            let error = apply(&record, &schemas, |json| {
+                degrade(json);
+                copy(json);
+            });
+            assert_eq!(error.unwrap_err().kind(), ErrorKind::Data);
+        }
+    }
+}
+
+#[test]
+fn schemaless_number_that_no_type_holds_is_a_data_error() {
+    let [_, record] = with_field(Schema::required(Type::Int64), &Value::Int64(1));
+    for number in ["18446744073709551557", "-9223372036854775809", "1e999"] {
+        let json: Json = number.parse().unwrap();
+        let errors = [
+            apply(&record, &json!({}), |sent| sent["value"]["new"] = json.clone()).unwrap_err(),
+            apply(&record, &json!({}), |sent| {
+                sent["headers"] = json!([["new", json]])
+            })
+            .unwrap_err(),
+            // The records of a source take this path.
+            plain::value("value", json!({"new": [json]})).unwrap_err(),
+        ];
+        for error in errors {
+            assert_eq!(error.kind(), ErrorKind::Data, "{error}");
+            assert!(!error.to_string().contains(number), "{error}");
+        }
+    }
+
+    let double = |json: &mut Json| json["value"]["n"] = "100000000000000000000".parse().unwrap();
+    assert_eq!(only_field(&edited(&record, double)), &Value::Float64(1e20));
 }

@@ -2,7 +2,6 @@
 //! JsonConverter, it refuses a value that does not fit instead of coercing it. Errors never quote a value.
 
 use std::cell::OnceCell;
-use std::collections::HashSet;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value as Json;
@@ -10,8 +9,10 @@ use towpath_connect::data::logical;
 use towpath_connect::{
     ConnectRecord, ConnectorError, Header, Map, Result, Schema, SchemaRef, Struct, Type, Value,
 };
+use towpath_connector_kit::change_events::Placeholder;
 
-use super::number::{self, Exact};
+use super::precision::{self, Handling, Precision};
+use crate::records::number::{self, Exact};
 use crate::records::plain;
 
 type Members = serde_json::Map<String, Json>;
@@ -38,11 +39,7 @@ impl<'a> Sent<'a> {
         Self::new(header.schema.as_ref(), Some(&header.value))
     }
 
-    pub(super) fn is_unchanged(self, returned: &Json) -> bool {
-        plain::json(self.schema, self.value).is_ok_and(|sent| is_unchanged(&sent, returned))
-    }
-
-    fn new(schema: Option<&'a SchemaRef>, value: Option<&'a Value>) -> Self {
+    pub(super) fn new(schema: Option<&'a SchemaRef>, value: Option<&'a Value>) -> Self {
         Self {
             schema,
             value: value.unwrap_or(&NULL),
@@ -83,36 +80,31 @@ impl<'a> Sent<'a> {
     }
 }
 
-fn is_unchanged(sent: &Json, returned: &Json) -> bool {
-    match (sent, returned) {
-        (Json::Number(sent), Json::Number(returned)) => {
-            number::is_unchanged(sent.as_str(), returned.as_str())
-        }
-        (Json::Array(sent), Json::Array(returned)) => {
-            sent.len() == returned.len() && sent.iter().zip(returned).all(|(a, b)| is_unchanged(a, b))
-        }
-        (Json::Object(sent), Json::Object(returned)) => {
-            let is_kept =
-                |(name, a): (&String, &Json)| returned.get(name).is_some_and(|b| is_unchanged(a, b));
-            sent.len() == returned.len() && sent.iter().all(is_kept)
-        }
-        _ => sent == returned,
-    }
-}
-
 /// Reads the values of one returned record.
 pub(super) struct Reader<'a> {
     record: &'a ConnectRecord,
-    /// All numbers in the sent record. They are collected only if a long number appears in a new place.
-    numbers: OnceCell<HashSet<Exact>>,
+    precision: Precision,
+    placeholder: Option<&'a Placeholder>,
+    /// The numbers in the sent record that a double may not preserve. They are collected on first use.
+    long_numbers: OnceCell<Vec<String>>,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(record: &'a ConnectRecord) -> Self {
+    pub(super) fn new(
+        record: &'a ConnectRecord,
+        precision: Precision,
+        placeholder: Option<&'a Placeholder>,
+    ) -> Self {
         Self {
             record,
-            numbers: OnceCell::new(),
+            precision,
+            placeholder,
+            long_numbers: OnceCell::new(),
         }
+    }
+
+    pub(super) fn is_unchanged(&self, sent: Sent<'_>, returned: &Json) -> bool {
+        plain::json(sent.schema, sent.value).is_ok_and(|sent| self.precision.is_unchanged(&sent, returned))
     }
 
     pub(super) fn read(
@@ -122,8 +114,15 @@ impl<'a> Reader<'a> {
         schema: Option<&SchemaRef>,
         json: &Json,
     ) -> Result<Value> {
-        if (schema.is_none() || Schema::same_option(sent.schema, schema)) && sent.is_unchanged(json) {
+        if (schema.is_none() || Schema::same_option(sent.schema, schema)) && self.is_unchanged(sent, json) {
             return Ok(sent.value.clone());
+        }
+        // An edit of the placeholder is not an edit of the real value, and a sink would write it over that value.
+        if let Some(placeholder) = self
+            .placeholder
+            .filter(|placeholder| placeholder.matches(sent.value))
+        {
+            return keep_placeholder(placeholder, path, sent, schema);
         }
 
         let Some(schema) = schema else {
@@ -133,7 +132,7 @@ impl<'a> Reader<'a> {
                 }
                 Json::Array(elements) => self.array(path, sent, None, elements),
                 Json::Object(members) => self.map(path, sent, None, members),
-                scalar => Ok(plain::value(scalar.clone())),
+                scalar => self.scalar(path, sent, None, scalar),
             };
         };
 
@@ -148,7 +147,7 @@ impl<'a> Reader<'a> {
             (Type::Map, Json::Array(pairs)) if pairs.iter().all(is_pair) => {
                 self.pairs(path, sent, Some(schema), pairs)
             }
-            _ => self.scalar(path, sent, schema, json),
+            _ => self.scalar(path, sent, Some(schema), json),
         }
     }
 
@@ -220,30 +219,63 @@ impl<'a> Reader<'a> {
         Ok(Value::Map(Map::from_entries(entries)))
     }
 
-    fn scalar(&self, path: &str, sent: Sent<'_>, schema: &Schema, json: &Json) -> Result<Value> {
+    fn scalar(&self, path: &str, sent: Sent<'_>, schema: Option<&Schema>, json: &Json) -> Result<Value> {
         // A field that only gets another schema must not lose digits in the plugin's JSON parser either.
         let original = plain::json(sent.schema, sent.value).ok();
-        let original = original.filter(|original| is_unchanged(original, json));
-        let json = original.as_ref().unwrap_or(json);
+        let unchanged = original
+            .as_ref()
+            .filter(|original| self.precision.is_unchanged(original, json));
+        let json = unchanged.unwrap_or(json);
 
-        let is_float = matches!(schema.kind(), Type::Float32 | Type::Float64);
-        let value = convert(schema, json).ok_or_else(|| mismatch(path, schema, json))?;
-        if let Json::Number(number) = json
-            && let Some(exact) = Exact::parse(number.as_str())
-            && !is_float
-            && exact.exceeds_double()
-            && !self.numbers().contains(&exact)
+        let value = match schema {
+            Some(schema) => convert(schema, json).ok_or_else(|| mismatch(path, schema, json))?,
+            None => plain::value(path, json.clone())?,
+        };
+        let Some(returned) = json.as_number().filter(|_| unchanged.is_none()) else {
+            return Ok(value);
+        };
+        let returned = returned.as_str();
+
+        if let Some(Json::Number(original)) = &original
+            && !is_float(sent.value)
+            && self.precision.handling(original.as_str()) == Handling::Unknown
+            && number::is_rounding(original.as_str(), returned)
         {
+            // This is a configuration error, because a field such as `ts_ns` is in every record.
+            return Err(ConnectorError::config(format!(
+                "cannot tell whether the transform changed `{path}` or its JSON library rounded it; copy the member \
+                 `{}` of the request's record to the record that the transform returns",
+                precision::MEMBER
+            )));
+        }
+        if !is_float(&value) && self.may_be_rounded(returned) {
             return Err(ConnectorError::data(format!(
-                "the transform returned a number of more than 15 digits as `{path}`, which floating-point arithmetic \
-                 may have rounded; round it, or return its exact digits as a string"
+                "the transform returned a number as `{path}` that had more than 15 digits, which floating-point \
+                 arithmetic may have rounded; round it, or return its exact digits as a string"
             )));
         }
         Ok(value)
     }
 
-    fn numbers(&self) -> &HashSet<Exact> {
-        self.numbers.get_or_init(|| {
+    /// Whether a new number may be a rounded result, or the rounded copy of a number elsewhere in the record.
+    fn may_be_rounded(&self, returned: &str) -> bool {
+        let is_inexact = |text: &str| self.precision.handling(text) != Handling::Exact;
+        if !is_inexact(returned) {
+            return false;
+        }
+
+        let mut numbers = self.long_numbers().iter();
+        if numbers
+            .clone()
+            .any(|sent| is_inexact(sent) && number::is_rounding(sent, returned))
+        {
+            return true;
+        }
+        is_long(returned) && !numbers.any(|sent| number::is_equal(sent, returned))
+    }
+
+    fn long_numbers(&self) -> &[String] {
+        self.long_numbers.get_or_init(|| {
             let headers = self.record.headers.iter().map(Sent::header);
             let parts = [Sent::key(self.record), Sent::value(self.record)]
                 .into_iter()
@@ -252,18 +284,46 @@ impl<'a> Reader<'a> {
                 .filter_map(|part| plain::json(part.schema, part.value).ok())
                 .collect();
 
-            let mut numbers = HashSet::new();
+            let mut numbers = Vec::new();
             while let Some(json) = waiting.pop() {
                 match json {
-                    Json::Number(number) => numbers.extend(Exact::parse(number.as_str())),
+                    Json::Number(number) if is_long(number.as_str()) => numbers.push(number.to_string()),
                     Json::Array(elements) => waiting.extend(elements),
                     Json::Object(members) => waiting.extend(members.into_values()),
-                    Json::Null | Json::Bool(_) | Json::String(_) => {}
+                    Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => {}
                 }
             }
             numbers
         })
     }
+}
+
+/// Returns the placeholder that was sent in a field, in the form for the field's output schema.
+fn keep_placeholder(
+    placeholder: &Placeholder,
+    path: &str,
+    sent: Sent<'_>,
+    schema: Option<&SchemaRef>,
+) -> Result<Value> {
+    let Some(output) = schema.filter(|_| !Schema::same_option(sent.schema, schema)) else {
+        return Ok(sent.value.clone());
+    };
+    match (output.kind(), output.name()) {
+        (Type::String, _) => Ok(placeholder.text().into()),
+        (Type::Bytes, None) => Ok(Value::Bytes(placeholder.text().to_owned().into())),
+        _ => Err(ConnectorError::data(format!(
+            "`{path}` has the placeholder for a large value that the update did not change, and the type that the \
+             transform declares cannot hold it; give the table `REPLICA IDENTITY FULL`"
+        ))),
+    }
+}
+
+fn is_long(text: &str) -> bool {
+    Exact::parse(text).is_some_and(|exact| exact.exceeds_double())
+}
+
+fn is_float(value: &Value) -> bool {
+    matches!(value, Value::Float32(_) | Value::Float64(_))
 }
 
 fn is_pair(json: &Json) -> bool {

@@ -1,7 +1,4 @@
 //! Exact comparison and conversion of JSON numbers.
-//!
-//! Many JSON parsers read a number as a double: JavaScript's always, and Python's if it has a fraction. Such a plugin
-//! returns other digits for a long number even if it never touches it.
 
 use towpath_connect::Decimal;
 
@@ -13,7 +10,7 @@ const MAX_DOUBLE_INTEGER: u64 = (1 << 53) - 1;
 const MAX_ZEROS: usize = 10_000;
 
 /// The number `digits × 10^exponent`. `digits` has no trailing zeros, so equal numbers are equal whatever their notation.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Exact {
     /// The sign and digits. Empty for zero.
     digits: String,
@@ -60,23 +57,26 @@ impl Exact {
     }
 }
 
-/// Whether `returned` is the number `sent`, either exactly or as it is printed after being read as a double.
-pub(super) fn is_unchanged(sent: &str, returned: &str) -> bool {
-    if sent == returned {
-        return true;
-    }
-    let (Some(exact_sent), Some(exact_returned)) = (Exact::parse(sent), Exact::parse(returned)) else {
+/// Whether two texts are the same number, in any notation.
+pub(super) fn is_equal(one: &str, other: &str) -> bool {
+    one == other || Exact::parse(one).is_some_and(|one| Exact::parse(other) == Some(one))
+}
+
+/// Whether `returned` differs from `sent`, and is what a plugin prints after reading `sent` as a double.
+pub(super) fn is_rounding(sent: &str, returned: &str) -> bool {
+    let Ok(double) = sent.parse::<f64>() else {
         return false;
     };
-    if exact_sent == exact_returned {
-        return true;
+    if returned.parse().ok() != Some(double) || is_equal(sent, returned) {
+        return false;
     }
 
     // Compare the number of digits instead of the digits, because a double can have two shortest notations.
-    let is_shortest = |double: f64| {
-        let shortest = Exact::parse(&format!("{double:e}"));
-        shortest.is_some_and(|shortest| shortest.digits.len() == exact_returned.digits.len())
-    };
-    let double = sent.parse::<f64>().ok();
-    double == returned.parse().ok() && double.is_some_and(is_shortest)
+    let digits = |text: &str| Exact::parse(text).map(|exact| exact.digits.len());
+    digits(&format!("{double:e}")) == digits(returned)
+}
+
+/// Whether the number is written without a fraction and an exponent.
+pub(super) fn is_integer(text: &str) -> bool {
+    !text.contains(['.', 'e', 'E'])
 }
