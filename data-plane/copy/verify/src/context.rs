@@ -13,6 +13,7 @@ use towpath_wire::v1;
 
 use crate::effect::Notation;
 use crate::host::{Host, Side};
+use crate::plan::Unpredictable;
 use crate::progress::Progress;
 
 const DEFAULT_LAG_TIMEOUT: Duration = Duration::from_secs(120);
@@ -48,6 +49,7 @@ pub(crate) struct Context<'a> {
     pub(crate) stopping: CancellationToken,
     /// How the source formats values. Set when the source's reader is opened.
     pub(crate) notation: OnceLock<Notation>,
+    pub(crate) unpredictable: Unpredictable,
 }
 
 impl<'a> Context<'a> {
@@ -64,6 +66,7 @@ impl<'a> Context<'a> {
             lag_timeout: lag_timeout.unwrap_or(DEFAULT_LAG_TIMEOUT),
             stopping: progress.cancellation().child_token(),
             notation: OnceLock::new(),
+            unpredictable: Unpredictable::new(&host.config(Side::Source), &host.config(Side::Sink)),
         }
     }
 

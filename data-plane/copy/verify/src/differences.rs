@@ -127,7 +127,12 @@ pub(crate) fn attribute(
 fn drop_doubtful(session: &Session<'_>, differences: &mut Vec<Difference>) {
     differences.retain(|difference| {
         let table = difference.suspect.table;
-        let doubts = session.source.doubts(&session.plan.tables[&table].name);
+        let planned = &session.plan.tables[&table];
+        let mut doubts = session.source.doubts(&planned.name);
+        doubts.extend(planned.doubts.iter().map(|reason| Doubt {
+            column: None,
+            reason: reason.clone(),
+        }));
         if doubts.is_empty() || !difference.is_explained_by(&doubts) {
             return true;
         }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use tokio::runtime::Handle;
 use towpath_config::secrets::SecretScope;
 use towpath_connect::verify::{Repair, RowReader, TargetReader};
-use towpath_connect::{ConnectRecord, OffsetMap, Result, SinkRecord, TopicPartitionOffsets};
+use towpath_connect::{ConfigMap, ConnectRecord, OffsetMap, Result, SinkRecord, TopicPartitionOffsets};
 use towpath_kafka_api::{ConsumedRecord, OutgoingRecord, TopicReader};
 
 /// One of the two connectors.
@@ -62,6 +62,9 @@ pub trait Host: Sync {
 
     /// The scope in which a connector's plugin is called.
     fn scope(&self, side: Side) -> SecretScope;
+
+    /// A connector's configuration. It is empty for the sink if there is none.
+    fn config(&self, side: Side) -> ConfigMap;
 
     /// The directory for temporary files.
     fn spill_directory(&self) -> PathBuf;

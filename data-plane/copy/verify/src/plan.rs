@@ -1,5 +1,6 @@
 //! Where each table is copied to, and what can be compared there.
 
+mod expressions;
 mod probe;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use foldhash::{HashMap, HashSet};
 use towpath_connect::SinkRecord;
 
+pub(crate) use self::expressions::Unpredictable;
 pub(crate) use self::probe::Prober;
 use self::probe::{Route, Routes};
 use crate::Tables;
@@ -87,6 +89,8 @@ pub(crate) struct Table {
     pub(crate) columns: Vec<Arc<str>>,
     /// An example record, which tells a newly opened target reader the table's key and columns.
     pub(crate) sink_example: Option<SinkRecord>,
+    /// Why the pipeline can make any row appear to differ. Such differences are neither reported nor repaired.
+    pub(crate) doubts: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
@@ -215,6 +219,7 @@ impl Plan {
             has_masked_key: routes.has_masked_key,
             columns: routes.columns,
             sink_example: routes.sink_example,
+            doubts: routes.doubts,
         };
 
         progress.update(index, |shown| {

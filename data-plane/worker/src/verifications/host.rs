@@ -186,6 +186,14 @@ impl Host for WorkerHost {
         sink.unwrap_or(&self.source).caller.scope.clone()
     }
 
+    fn config(&self, side: Side) -> ConfigMap {
+        let connector = match side {
+            Side::Source => Some(&self.source),
+            Side::Sink => self.sink.as_ref(),
+        };
+        connector.map_or_else(ConfigMap::new, |connector| connector.resolved.config.clone())
+    }
+
     fn spill_directory(&self) -> PathBuf {
         let directory = self.source.environment.plugins.worker.get(SPILL_DIRECTORY);
         let directory = directory.map(str::trim).filter(|directory| !directory.is_empty());

@@ -8,9 +8,11 @@ use towpath_connect::verify::{SourceTable, TargetChange};
 use towpath_connect::{ConnectRecord, SinkRecord, Value};
 use towpath_kafka_api::ConsumedRecord;
 
+use super::expressions::Unpredictable;
 use crate::context::{Context, Outcome, Stop};
 use crate::digest::{ColumnId, Row, column_id};
 use crate::effect::{Effect, View, for_each_column, row_value};
+use crate::host::Side;
 use crate::readers::{Source, Target};
 use crate::render::{Predictor, Staged};
 
@@ -45,6 +47,7 @@ pub(crate) struct Routes {
     pub(super) sink_example: Option<SinkRecord>,
     pub(super) notes: Vec<String>,
     pub(super) gaps: Vec<String>,
+    pub(super) doubts: BTreeSet<String>,
 }
 
 pub(crate) struct Prober<'p, 'a> {
@@ -75,6 +78,7 @@ impl Prober<'_, '_> {
             has_masked_key: described.has_masked_key,
             columns: first.map(column_names).unwrap_or_default(),
             varying: varying_columns(&described.writes),
+            doubts: self.context.unpredictable.doubts.iter().cloned().collect(),
             ..Routes::default()
         };
 
@@ -87,7 +91,13 @@ impl Prober<'_, '_> {
 
         let writes = self.predictor.on_topic(&examples.writes)?;
         let deletion = self.predictor.on_topic(&examples.deletion)?;
-        let topic = routes.route(View::Topic, &writes, &deletion, names)?;
+        let topic = routes.route(
+            View::Topic,
+            &writes,
+            &deletion,
+            names,
+            &self.context.unpredictable,
+        )?;
         if let Some(record) = examples.writes.iter().flatten().next() {
             routes.topic_name = Arc::clone(&record.topic);
         }
@@ -142,7 +152,13 @@ impl Prober<'_, '_> {
 
         let writes = self.predictor.on_target(Some(&mut *target), &examples.writes)?;
         let deletion = self.predictor.on_target(Some(&mut *target), &examples.deletion)?;
-        routes.target = Some(routes.route(View::Target, &writes, &deletion, names)?);
+        routes.target = Some(routes.route(
+            View::Target,
+            &writes,
+            &deletion,
+            names,
+            &self.context.unpredictable,
+        )?);
 
         if let Some(route) = &routes.target {
             for (column, reason) in target.omitted_columns(&route.destination) {
@@ -162,6 +178,7 @@ impl Routes {
         writes: &[Effect],
         deletion: &[Effect],
         names: Vec<Arc<str>>,
+        unpredictable: &Unpredictable,
     ) -> Outcome<Route> {
         let (stage, destination) = match view {
             View::Topic => ("source", "topic"),
@@ -180,7 +197,8 @@ impl Routes {
         }
 
         let updates: Vec<_> = writes.iter().filter_map(Effect::update).collect();
-        let Some(first) = updates.first() else {
+        // A filter may turn the update of a row that it rejects into a delete.
+        let Some(first) = updates.iter().find(|update| update.row.is_some()) else {
             // Fail instead of skipping the table, because a filter on values may let its other rows through.
             return refuse(&format!(
                 "the {stage} drops an example row; name only the other tables"
@@ -200,9 +218,10 @@ impl Routes {
             return refuse(&format!("{reason}, or on one of the columns {names}, {VARIES}"));
         }
 
+        let assigned = self.assigned_columns(view, &names, unpredictable);
         let is_unstable = |column: &ColumnId| {
             let cell = |row: &Row| row.finder()(*column);
-            rows.iter().any(|row| cell(row) != cell(rows[0]))
+            assigned.contains(column) || rows.iter().any(|row| cell(row) != cell(rows[0]))
         };
         let named = names.into_iter().map(|name| (column_id(&name), name));
         let (unstable, columns): (Columns, Columns) = named.partition(|(column, _)| is_unstable(column));
@@ -224,6 +243,25 @@ impl Routes {
         };
         self.describe(destination, &route);
         Ok(route)
+    }
+
+    /// Returns those of `names` that unpredictable expressions assign, and adds a doubt for each that is missing.
+    fn assigned_columns(
+        &mut self,
+        view: View,
+        names: &[Arc<str>],
+        unpredictable: &Unpredictable,
+    ) -> Vec<ColumnId> {
+        let mut assigned = Vec::new();
+        let columns = unpredictable.columns.iter();
+        for column in columns.filter(|column| column.side == Side::Source || view == View::Target) {
+            if names.iter().any(|name| **name == *column.name) {
+                assigned.push(column_id(&column.name));
+            } else {
+                self.doubts.insert(column.doubt.clone());
+            }
+        }
+        assigned
     }
 
     fn describe(&mut self, destination: &str, route: &Route) {

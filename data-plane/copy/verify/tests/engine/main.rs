@@ -18,8 +18,8 @@ use towpath_config::secrets::SecretScope;
 use towpath_connect::verify::{
     Deletion, Doubt, Repair, RowKey, RowReader, SourceRow, SourceTable, TargetChange, TargetReader, TargetRow,
 };
+use towpath_connect::{ConfigMap, TopicPartition, TopicPartitionOffsets};
 use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SinkRecord, TimestampType, Value};
-use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, OutgoingRecord, RawHeaders};
 use towpath_kafka_api::{Subscription, TopicReader};
 use towpath_verify::{CopyReaders, Decoder, Encoder, Host, Origin, Progress, Side};
@@ -66,6 +66,8 @@ struct World {
     /// The number of records that the sink must apply before the target fits the table.
     fits_after: usize,
     doubts: Vec<Doubt>,
+    /// A connector with a `Compute`, and the key and value of its setting. The simulated pipelines do not run it.
+    compute: Option<(Side, &'static str, &'static str)>,
 }
 
 impl World {
@@ -215,6 +217,15 @@ impl Host for Client {
     }
     fn scope(&self, _: Side) -> SecretScope {
         SecretScope::connector(NAME)
+    }
+    fn config(&self, side: Side) -> ConfigMap {
+        let mut config = ConfigMap::new();
+        let compute = self.world.lock().unwrap().compute;
+        if let Some((_, key, value)) = compute.filter(|(owner, ..)| *owner == side) {
+            config.insert("transforms", "c");
+            config.insert(format!("transforms.c.{key}"), value);
+        }
+        config
     }
     fn spill_directory(&self) -> std::path::PathBuf {
         std::env::temp_dir()
@@ -585,5 +596,55 @@ fn a_difference_that_the_source_doubts_is_inconclusive() {
         let (column, reason) = (column.map(str::to_owned), "it varies".to_owned());
         (world.is_idle, world.doubts) = (true, vec![Doubt { column, reason }]);
         assert_eq!(Client::new(world).verify(false).state, state, "{kind}");
+    }
+}
+
+#[test]
+fn a_repair_leaves_the_results_of_unpredictable_expressions_alone() {
+    let day = "formatTime(now(), 'yyyy-MM-dd')";
+    let recent = "value.op == 'd' || value.after.at > now() - duration('720h')";
+    let large = "value.op == 'd' || value.after.count > 100";
+    for (side, key, value, kind, state, is_repaired) in [
+        (
+            Side::Source,
+            "set.value.after.body",
+            day,
+            "CHANGED",
+            "EQUAL",
+            false,
+        ),
+        (Side::Sink, "set.value.body", day, "CHANGED", "EQUAL", false),
+        (Side::Sink, "set.value.body", day, "MISSING", "EQUAL", true),
+        (
+            Side::Sink,
+            "set.value.renamed",
+            day,
+            "CHANGED",
+            "INCONCLUSIVE",
+            false,
+        ),
+        (Side::Source, "keep.if", recent, "EXTRA", "INCONCLUSIVE", false),
+        (
+            Side::Sink,
+            "keep.if",
+            "value.count > 100",
+            "EXTRA",
+            "INCONCLUSIVE",
+            false,
+        ),
+        (Side::Sink, "keep.if", large, "EXTRA", "EQUAL", true),
+    ] {
+        let mut world = World::new(1);
+        world.plant(50, kind, "SINK");
+        world.is_idle = true;
+        world.compute = Some((side, key, value));
+        let target = world.target.clone();
+
+        let client = Client::new(world);
+        let result = client.verify(true);
+        assert_eq!(result.state, state, "{key}={value}: {result:#?}");
+        assert_eq!(client.step().target != target, is_repaired, "{key}={value}");
+        let gaps = result.tables[0].gaps.concat();
+        assert_eq!(gaps.contains(key), state == "INCONCLUSIVE", "{gaps}");
     }
 }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use tokio::runtime::{Builder, Handle, Runtime};
 use towpath_config::secrets::SecretScope;
 use towpath_connect::verify::{self, Repair, RowReader};
-use towpath_connect::{OffsetMap, Result, TimestampType, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{ConfigMap, OffsetMap, Result, TimestampType, TopicPartition, TopicPartitionOffsets};
 use towpath_copy::messages::{Name, Problem, Table};
 use towpath_copy::translation::{Dialect, Limits, Rules, Translator, Verbatim};
 use towpath_copy::verify::{
@@ -85,6 +85,9 @@ impl Host for Client {
     }
     fn scope(&self, _: Side) -> SecretScope {
         SecretScope::connector(NAME)
+    }
+    fn config(&self, _: Side) -> ConfigMap {
+        ConfigMap::new()
     }
     fn spill_directory(&self) -> std::path::PathBuf {
         std::env::temp_dir()
