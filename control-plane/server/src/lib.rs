@@ -38,6 +38,7 @@ mod startup;
 mod storage;
 mod tenants;
 mod traces;
+mod transforms;
 mod upgrade;
 mod verifications;
 

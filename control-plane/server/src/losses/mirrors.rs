@@ -8,6 +8,7 @@ use towpath_wire::v1::ReportedGap;
 use super::advice::{copy_sinks, is_copy_sink, writes_topic};
 use super::holds::table_note;
 use crate::copies::Named;
+use crate::transforms::may_rename_topic;
 
 /// The settings with which a sink deletes rows or documents.
 const DELETING: [(&str, &str); 3] = [
@@ -105,12 +106,10 @@ fn topics_of<'t>(source: &Connector, written: &BTreeSet<&'t str>, table: &str) -
 }
 
 fn may_rename_topics(source: &Connector) -> bool {
-    source.config.iter().any(|(key, value)| {
-        let value = value.unwrap_or_default();
-        let is_transform = key.starts_with("transforms.") && key.ends_with(".type");
-        key == "topic.naming.strategy"
-            || (is_transform && (value.contains("Rout") || value.contains("Topic")))
-    })
+    let config = &source.config;
+    let aliases = config.get("transforms").unwrap_or_default().split(',');
+    let mut aliases = aliases.map(str::trim).filter(|alias| !alias.is_empty());
+    config.contains_key("topic.naming.strategy") || aliases.any(|alias| may_rename_topic(config, alias))
 }
 
 /// In a topic's name, most other characters than letters and digits have become underscores.

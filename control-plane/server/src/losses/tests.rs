@@ -264,13 +264,21 @@ fn interrupted_verification_clears_nothing() {
     assert_eq!(cluster.open("source"), ["a"]);
 }
 
-/// Makes `sink` a mirror of these topics, which `other` reads too.
+const UNWRAP: &str = "io.debezium.transforms.ExtractNewRecordState";
+
+/// Makes `sink` a mirror of these topics, which `other` reads too. `transform` is a class, and the keys that it sets.
 fn with_mirror(topics: &[&str], transform: &str) -> Cluster {
     let mut cluster = Cluster::new();
     let mut snapshot: serde_json::Value = serde_json::from_slice(&cluster.state.encode()).unwrap();
     let connectors = &mut snapshot["body"]["connectors"];
     connectors["sink"]["config"]["delete.enabled"] = "true".into();
-    connectors["source"]["config"]["transforms.t.type"] = transform.into();
+    let source = &mut connectors["source"]["config"];
+    let mut words = transform.split(' ');
+    source["transforms"] = "t".into();
+    source["transforms.t.type"] = words.next().into();
+    for key in words {
+        source[format!("transforms.t.{key}")] = "topic".into();
+    }
     for connector in ["source", "sink", "other"] {
         connectors[connector]["topics"] = topics.into();
     }
@@ -289,7 +297,7 @@ fn for_mirrors(cause: &str, tables: &[&str]) -> v1::GapReport {
 #[test]
 fn delete_without_a_record_is_a_loss_of_the_sinks_that_apply_the_tables_deletes() {
     let topics = ["db.shop.carts", "db.shop.old_carts", "db.shop.users"];
-    let mut cluster = with_mirror(&topics, "ExtractNewRecordState");
+    let mut cluster = with_mirror(&topics, UNWRAP);
 
     let report = for_mirrors("cascade", &["shop.carts", "shop.old carts", "shop.logs"]);
     cluster.report("source", report.clone());
@@ -306,7 +314,10 @@ fn truncation_holds_the_topics_that_can_have_the_tables_rows() {
         (["carts", "users"], "RegexRouter", 1),
         (["shop-carts", "shop-gocarts"], "RegexRouter", 1),
         (["db.shop.all", "db.shop.rest"], "ByLogicalTableRouter", 2),
-        (["db.shop.logs", "db.shop.users"], "ExtractNewRecordState", 0),
+        (["carts", "users"], "Compute set.topic", 1),
+        (["carts", "users"], "example.Script", 1),
+        (["db.shop.logs", "db.shop.users"], "Compute set.value.type", 0),
+        (["db.shop.logs", "db.shop.users"], UNWRAP, 0),
     ] {
         let mut cluster = with_mirror(&topics, transform);
         cluster.report("source", for_mirrors("truncation", &["shop.carts"]));
@@ -332,7 +343,7 @@ fn mirror_that_reads_a_topic_after_its_truncation_has_a_loss_unless_it_was_verif
         // The task repeats its report.
         ("truncate start end truncate", &[]),
     ] {
-        let mut cluster = with_mirror(&[], "ExtractNewRecordState");
+        let mut cluster = with_mirror(&[], UNWRAP);
         let mut verification = None;
         for event in events.split(' ') {
             match event {

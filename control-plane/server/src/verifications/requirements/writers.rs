@@ -13,6 +13,8 @@ use towpath_types::debezium::topics::without_hash;
 use towpath_types::{ConnectorConfig, ConnectorKind, TargetState};
 use towpath_wire::v1::TableVerification;
 
+use crate::transforms::may_rename_topic;
+
 const CONSEQUENCE: &str = "which count as extra, so none was deleted; delete the stale rows yourself, or remove that \
                            connector if its rows are not needed";
 /// Stands for unknown text in a name.
@@ -305,10 +307,7 @@ fn route(config: &ConnectorConfig, topic: &str) -> Option<String> {
                     .unwrap_or(topic),
             );
         }
-        let is_known = ["org.apache.kafka.", "io.debezium.", "io.confluent."]
-            .iter()
-            .any(|package| class.starts_with(package));
-        (is_known && !class.contains("Router") && !class.contains("Topic")).then_some(topic)
+        (!may_rename_topic(config, alias)).then_some(topic)
     })
 }
 
@@ -370,6 +369,16 @@ mod tests {
             (router, "eu-orders", true),
             (router, "eu-users", false),
             ("transforms=r transforms.r.type=com.example.Own", "users", true),
+            (
+                "transforms=r transforms.r.type=Compute transforms.r.set.topic=key.table",
+                "users",
+                true,
+            ),
+            (
+                "transforms=r transforms.r.type=Compute transforms.r.set.value.a=1",
+                "users",
+                false,
+            ),
             (
                 "transforms=r transforms.r.type=com.example.Own table.name.format=eu_${topic}",
                 "users",
