@@ -3,6 +3,7 @@
 mod current;
 pub(crate) mod fences;
 pub(crate) mod newest;
+pub(crate) mod partitions;
 pub(crate) mod reads;
 mod retained;
 pub mod saved;
@@ -18,6 +19,7 @@ use towpath_connect::{OffsetMap, Result};
 use towpath_types::{Epoch, UnitId};
 
 pub use current::current_offsets;
+pub use partitions::PartitionMap;
 pub use retained::RetainedOffsets;
 
 /// A task's offset commit: the latest offset of each source partition that has advanced.
@@ -38,7 +40,7 @@ pub struct OffsetCommit {
 /// A connector's offsets in the offset store.
 #[derive(Clone, Debug, Default)]
 pub struct KeptOffsets {
-    pub offsets: Vec<(OffsetMap, OffsetMap)>,
+    pub offsets: PartitionMap<OffsetMap>,
     /// How these offsets relate to those in Kafka. `None` if the connector has never written offsets to Kafka.
     pub in_kafka: Option<KafkaOffsetMarks>,
     /// What the connector's tasks remember across restarts, by key.
@@ -54,15 +56,13 @@ pub struct KafkaOffsetMarks {
     pub tasks: u32,
     /// Partitions whose offset was set or deleted only in the store, with the epoch of that change. An offset written
     /// to Kafka in a later epoch takes precedence.
-    pub newer_here: Vec<(OffsetMap, Epoch)>,
+    pub newer_here: PartitionMap<Epoch>,
 }
 
 impl KeptOffsets {
     /// The offset of a partition.
     pub fn get(&self, partition: &OffsetMap) -> Option<&OffsetMap> {
-        self.offsets
-            .iter()
-            .find_map(|(known, offset)| (known == partition).then_some(offset))
+        self.offsets.get(partition)
     }
 }
 

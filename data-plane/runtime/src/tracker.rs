@@ -5,11 +5,12 @@
 //! for each file.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use towpath_connect::{OffsetMap, OffsetValue};
+use towpath_connect::OffsetMap;
+
+use crate::offsets::partitions::PartitionKey;
 
 /// The low bits of a token hold the record's sequence number within its source partition. The high bits hold the queue
 /// index.
@@ -52,40 +53,6 @@ struct Barrier {
     token: u64,
     /// The token of the last earlier record in each of the other queues.
     after: Vec<u64>,
-}
-
-/// A source partition, compared by value.
-#[derive(Debug)]
-pub(crate) struct PartitionKey(pub(crate) Option<Arc<OffsetMap>>);
-
-impl PartialEq for PartitionKey {
-    fn eq(&self, other: &Self) -> bool {
-        // Compare addresses first, so that a partition that contains NaN equals itself.
-        address_of(self.0.as_ref()) == address_of(other.0.as_ref()) || self.0 == other.0
-    }
-}
-
-impl Eq for PartitionKey {}
-
-impl Hash for PartitionKey {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        let entry_hash = |(name, value): (&str, &OffsetValue)| {
-            let mut hasher = DefaultHasher::new();
-            name.hash(&mut hasher);
-            match value {
-                OffsetValue::Null => {}
-                OffsetValue::Boolean(flag) => flag.hash(&mut hasher),
-                OffsetValue::Long(number) => number.hash(&mut hasher),
-                // Adding zero turns -0.0 into 0.0, so that these equal values get the same hash.
-                OffsetValue::Double(number) => (number + 0.0).to_bits().hash(&mut hasher),
-                OffsetValue::String(text) => text.hash(&mut hasher),
-            }
-            hasher.finish()
-        };
-        // Sum the entries' hashes, so that the result does not depend on their order.
-        let entries = self.0.iter().flat_map(|partition| partition.iter());
-        state.write_u64(entries.map(entry_hash).fold(0, u64::wrapping_add));
-    }
 }
 
 #[inline]

@@ -106,7 +106,7 @@ impl OffsetStore for FixedOffsets {
 
     async fn read(&self, _connector: &str) -> Result<KeptOffsets> {
         Ok(KeptOffsets {
-            offsets: self.0.clone(),
+            offsets: self.0.iter().cloned().collect(),
             ..KeptOffsets::default()
         })
     }

@@ -28,7 +28,7 @@ impl MemoryOffsetStore {
 
     /// All offsets of a connector.
     pub fn of(&self, connector: &str) -> Vec<(OffsetMap, OffsetMap)> {
-        self.kept(connector).offsets
+        self.kept(connector).offsets.into_vec()
     }
 
     /// Everything that is stored for a connector.
@@ -42,9 +42,9 @@ impl MemoryOffsetStore {
 }
 
 fn put(kept: &mut KeptOffsets, partition: &OffsetMap, offset: Option<OffsetMap>) {
-    kept.offsets.retain(|(known, _)| known != partition);
-    if let Some(offset) = offset {
-        kept.offsets.push((partition.clone(), offset));
+    match offset {
+        Some(offset) => kept.offsets.insert(partition.clone(), offset),
+        None => kept.offsets.remove(partition),
     }
 }
 
@@ -71,9 +71,10 @@ fn note(kept: &mut KeptOffsets, commit: &OffsetCommit) {
 
     let Some(marks) = &mut kept.in_kafka else { return };
     for (partition, _) in &commit.offsets {
-        marks.newer_here.retain(|(known, _)| known != partition.as_ref());
-        if !is_copy {
-            marks.newer_here.push((partition.as_ref().clone(), commit.epoch));
+        if is_copy {
+            marks.newer_here.remove(partition);
+        } else {
+            marks.newer_here.insert(partition.as_ref().clone(), commit.epoch);
         }
     }
 }

@@ -1,11 +1,14 @@
 //! Parses the partitions and offsets that users submit.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use indexmap::IndexMap;
 use serde_json::{Map, Value};
 use towpath_connect::{OffsetMap, OffsetValue, TopicPartition};
 
 use super::{AlterOffsetsError, Entry, SourceChange};
+use crate::offsets::partitions::PartitionKey;
 
 const TOPIC: &str = "kafka_topic";
 const PARTITION: &str = "kafka_partition";
@@ -13,16 +16,14 @@ const OFFSET: &str = "kafka_offset";
 
 /// Parses source offsets. If a partition appears more than once, the last entry wins.
 pub(super) fn source_changes(entries: &[Entry]) -> Result<Vec<SourceChange>, AlterOffsetsError> {
-    let mut changes: Vec<SourceChange> = Vec::with_capacity(entries.len());
+    let mut changes = IndexMap::with_capacity(entries.len());
     for entry in entries {
-        let partition = offset_map(&entry.partition)?;
-        let offset = offset_map(&entry.offset)?;
-        match changes.iter_mut().find(|(known, _)| *known == partition) {
-            Some((_, earlier)) => *earlier = offset,
-            None => changes.push((partition, offset)),
-        }
+        let partition = PartitionKey(offset_map(&entry.partition)?.map(Arc::new));
+        changes.insert(partition, offset_map(&entry.offset)?);
     }
-    Ok(changes)
+
+    let change = |(PartitionKey(partition), offset)| (partition.map(Arc::unwrap_or_clone), offset);
+    Ok(changes.into_iter().map(change).collect())
 }
 
 fn offset_map(value: &Value) -> Result<Option<OffsetMap>, AlterOffsetsError> {

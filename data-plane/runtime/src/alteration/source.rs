@@ -7,6 +7,7 @@ use towpath_kafka_api::{ClientError, NewTopic, OutgoingRecord, RawHeader, Transa
 
 use super::{AlterOffsetsError, Alteration, Altered, Change, SourceChange, await_connector, input};
 use crate::offsets::KafkaOffsetMarks;
+use crate::offsets::partitions::first_occurrences;
 use crate::offsets::shared::{Change as OffsetChange, OffsetsOwner, SharedOffsets, send_all};
 use crate::offsets::topic_form::{self, TopicOffsets};
 use crate::offsets::topics::{OffsetsTopics, TopicsError};
@@ -66,13 +67,9 @@ fn all_deletions(kafka: Option<&InKafka>, request: &Alteration<'_>) -> Vec<Sourc
     let kept = request.kept.offsets.iter().map(|(partition, _)| Some(partition));
     let topics = kafka.into_iter().flat_map(InKafka::topics);
     let written = topics.flat_map(|(_, offsets)| offsets.partitions());
-    let mut all: Vec<SourceChange> = Vec::new();
-    for partition in kept.chain(written) {
-        if !all.iter().any(|(known, _)| known.as_ref() == partition) {
-            all.push((partition.cloned(), None));
-        }
-    }
-    all
+    let mut is_first = first_occurrences();
+    let partitions = kept.chain(written).filter(|partition| is_first(*partition));
+    partitions.map(|partition| (partition.cloned(), None)).collect()
 }
 
 /// The connector's offsets topics and a writer for them.

@@ -1,14 +1,12 @@
 //! Reads the offsets from which a source would resume, for the API. Exactly-once tasks send copies of their offsets to
 //! the control plane late and in no common order, so only the offsets topics show which offset is the latest.
 
-use std::collections::HashSet;
-
 use towpath_config::secrets::references;
 use towpath_connect::{ConfigMap, OffsetMap, Result};
 
 use super::KeptOffsets;
 use super::newest::newest;
-use super::topic_form::canonical;
+use super::partitions::first_occurrences;
 use super::topics::{OffsetsTopics, TopicsError};
 use crate::unit::{Environment, client_error};
 
@@ -24,7 +22,7 @@ pub async fn current_offsets(
     kept: KeptOffsets,
 ) -> Result<Vec<(OffsetMap, OffsetMap)>> {
     let (Some(settings), Some(marks)) = (environment.offsets_in_kafka.as_deref(), &kept.in_kafka) else {
-        return Ok(kept.offsets);
+        return Ok(kept.offsets.into_vec());
     };
 
     // Resolve only the secrets in the Kafka client overrides, because those of the external system are not needed here
@@ -53,10 +51,10 @@ pub async fn current_offsets(
 
     let stored = kept.offsets.iter().map(|(partition, _)| partition);
     let written = in_kafka.iter().flat_map(|(_, offsets)| offsets.iter());
-    let mut seen = HashSet::new();
+    let mut is_first = first_occurrences();
     let offsets = stored
         .chain(written.map(|(partition, _)| partition))
-        .filter(|partition| seen.insert(canonical(Some(partition))))
+        .filter(|partition| is_first(Some(*partition)))
         .filter_map(|partition| {
             Some((
                 partition.clone(),

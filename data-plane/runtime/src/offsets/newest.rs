@@ -38,12 +38,12 @@ pub(crate) fn newest<'a>(
         return here().or(in_kafka.map(there));
     };
 
-    let newer_here = marks.newer_here.iter().find(|(known, _)| known == partition);
+    let newer_here = marks.newer_here.get(partition);
     let is_reset = |(topic, offsets): &(Topic, TopicOffsets)| {
         marks.topics.first().is_some_and(|used| **used == **topic) && offsets.is_deleted(partition)
     };
     match (newer_here, in_kafka) {
-        (Some((_, epoch)), Some((offset, Some(written)))) if written > *epoch => Some(there((offset, None))),
+        (Some(epoch), Some((offset, Some(written)))) if written > *epoch => Some(there((offset, None))),
         // The control plane's change is newer, so it wins even if it deleted the offset.
         (Some(_), _) => here(),
         (None, Some(found)) => Some(there(found)),

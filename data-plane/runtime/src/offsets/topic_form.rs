@@ -166,7 +166,7 @@ fn partition_of(connector: &str, key: &[u8]) -> Option<Option<OffsetMap>> {
 }
 
 /// Returns a canonical form of the partition that does not depend on the order of its fields.
-pub(super) fn canonical(partition: Option<&OffsetMap>) -> String {
+fn canonical(partition: Option<&OffsetMap>) -> String {
     let Some(partition) = partition else {
         return "null".to_owned();
     };

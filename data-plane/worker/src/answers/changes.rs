@@ -107,8 +107,9 @@ impl Answering {
             ));
         };
 
-        let offsets = kept_offsets(offsets.changes, None)?.offsets.into_iter();
+        let offsets = kept_offsets(offsets.changes, None)?.offsets.into_vec();
         let changes: Vec<_> = offsets
+            .into_iter()
             .map(|(partition, offset)| (Some(partition), Some(offset)))
             .collect();
         let outcome = source.alter_offsets(&config, &changes).await;

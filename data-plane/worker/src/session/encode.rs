@@ -6,7 +6,7 @@ use std::sync::Arc;
 use towpath_config::tenant::{Allowlists, Tenant};
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Topic};
 use towpath_runtime::offsets::saved::SavedTopic;
-use towpath_runtime::offsets::{KafkaOffsetMarks, KeptOffsets, OffsetCommit};
+use towpath_runtime::offsets::{KafkaOffsetMarks, KeptOffsets, OffsetCommit, PartitionMap};
 use towpath_runtime::unit::{AssignedRun, FenceOrder, Hold, TaskConfigsReport, UnitReport, UnitSpec};
 use towpath_telemetry::{PropagatedContext, SpanContext};
 use towpath_types::missing_class::LoadFailures;
@@ -208,15 +208,15 @@ pub(crate) fn kept_offsets(
             // An unreadable offset must be an error. If it counted as missing, the task would silently start over.
             let offset =
                 serde_json::from_str(text).map_err(|cause| unreadable(&offset.partition_json, cause))?;
-            kept.offsets.push((partition, offset));
+            kept.offsets.insert(partition, offset);
         }
     }
 
     let Some(in_kafka) = in_kafka else { return Ok(kept) };
-    let mut newer_here = Vec::new();
+    let mut newer_here = PartitionMap::default();
     for newer in in_kafka.newer_here {
         if let Some(partition) = partition_of(&newer.partition_json)? {
-            newer_here.push((partition, Epoch(newer.epoch)));
+            newer_here.insert(partition, Epoch(newer.epoch));
         }
     }
     kept.in_kafka = Some(KafkaOffsetMarks {
@@ -331,10 +331,13 @@ mod tests {
         let kept = [offset("null", r#"{"n":1}"#), offset(r#"{"p":1}"#, r#"{"n":2}"#)];
         let kept = kept_offsets(kept.into(), Some(in_kafka)).unwrap();
         let partition = |n: i64| OffsetMap::new().with("p", n);
-        assert_eq!(kept.offsets, [(partition(1), OffsetMap::new().with("n", 2))]);
+        assert_eq!(
+            kept.offsets.into_vec(),
+            [(partition(1), OffsetMap::new().with("n", 2))]
+        );
         let marks = kept.in_kafka.unwrap();
         assert_eq!((marks.topics, marks.tasks), (vec!["own".to_owned()], 2));
-        assert_eq!(marks.newer_here, [(partition(2), Epoch(7))]);
+        assert_eq!(marks.newer_here.into_vec(), [(partition(2), Epoch(7))]);
     }
 
     #[test]

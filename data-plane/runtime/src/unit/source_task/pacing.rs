@@ -9,7 +9,7 @@ use towpath_types::UnitState;
 
 use super::SourceLoop;
 use crate::limits::Throttle;
-use crate::tracker::PartitionKey;
+use crate::offsets::partitions::PartitionKey;
 
 /// The records of a polled batch that have not been dispatched yet.
 pub(super) struct Parts {

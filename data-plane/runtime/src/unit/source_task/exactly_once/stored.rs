@@ -11,6 +11,7 @@ use super::offsets::PartitionOffset;
 use super::transaction::OFFSET_TOKEN;
 use crate::offsets::KeptOffsets;
 use crate::offsets::newest::newest;
+use crate::offsets::partitions::first_occurrences;
 use crate::offsets::topic_form::{self, TopicOffsets};
 
 /// The offsets that the task read at its start. One read is enough, because only this connector's tasks write the
@@ -69,15 +70,13 @@ impl StoredOffsets {
     /// them or Kafka Connect wrote them.
     pub(super) fn missing_from_store(&self) -> Vec<PartitionOffset> {
         let mut missing: Vec<PartitionOffset> = Vec::new();
+        let mut is_first = first_occurrences();
         for (partition, _) in self.topics.iter().flat_map(|(_, offsets)| offsets.iter()) {
             let Some(found) = newest(&self.topics, &self.kept, partition).filter(|found| found.is_in_kafka)
             else {
                 continue;
             };
-            let is_listed = missing
-                .iter()
-                .any(|(known, _)| known.as_deref() == Some(partition));
-            if self.kept.get(partition) != Some(found.offset) && !is_listed {
+            if self.kept.get(partition) != Some(found.offset) && is_first(Some(partition)) {
                 missing.push((Some(Arc::new(partition.clone())), Some(found.offset.clone())));
             }
         }
