@@ -1,11 +1,13 @@
-//! Writes a batch of which the database has rejected a row. Each step is bisected to isolate the rejected rows, so that
-//! all other rows can be written.
+//! Writes a batch of which the database has rejected a row. A step that fails is split until the rejected rows are
+//! alone, so that all other rows can be written. It is split at the suspects of [`Store::probe`], or else in half. A row
+//! is rejected only if it fails alone, so a wrong suspect only costs round trips.
 //!
 //! Kafka does not order the records of different partitions, so a child can precede its parent. A row that violates a
 //! foreign key is therefore *postponed* to the end of the batch, together with the later rows that have its key.
 //! An [`Action::Patch`] whose row is missing is skipped.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use towpath_connect::ConnectorError;
@@ -13,11 +15,18 @@ use towpath_sql_client::error::{Awaited, DbError, RowError};
 
 use super::batch::Refused;
 use super::cell::EncodedKey;
-use super::store::{Action, Coupling, Part, Step, Store, WriteError};
+use super::store::{Action, Coupling, Part, Queued, Step, Store, Suspects, WriteError};
 use super::writer::BatchError;
 
 /// The number of a table, and a key in it.
 type RowId = (usize, EncodedKey);
+
+/// Rows that are still to be tried.
+struct Pending {
+    part: Part,
+    /// Whether a rejection is so likely that the rows are probed before they are written.
+    is_doubtful: bool,
+}
 
 /// The rows that one round over the batch could not write, in order.
 #[derive(Default)]
@@ -120,16 +129,21 @@ pub(crate) async fn write(
     may_wait: impl Fn(usize) -> bool + Send + Sync,
     mut refuse: impl FnMut(Refused) -> Result<(), ConnectorError> + Send,
 ) -> Result<Vec<Part>, BatchError> {
-    let whole = |step: Step| Part {
-        rows: 0..step.len(),
-        step: Arc::new(step),
+    // The only step of a batch is the one that has failed.
+    let is_doubtful = steps.len() == 1;
+    let whole = |step: Step| Pending {
+        part: Part {
+            rows: 0..step.len(),
+            step: Arc::new(step),
+        },
+        is_doubtful,
     };
-    let mut parts: Vec<Part> = steps.into_iter().map(whole).collect();
+    let mut parts: Vec<Pending> = steps.into_iter().map(whole).collect();
     let mut hopeless = HashSet::new();
     let mut skipped = Vec::new();
 
     loop {
-        let count: usize = parts.iter().map(|part| part.rows.len()).sum();
+        let count: usize = parts.iter().map(|pending| pending.part.rows.len()).sum();
         let mut postponed = round(store, parts, &hopeless, &mut skipped, &mut refuse).await?;
         let Some((first, error)) = postponed.rows.first() else {
             return Ok(skipped);
@@ -153,84 +167,133 @@ pub(crate) async fn write(
             }
         }
 
-        parts = postponed.rows.into_iter().map(|(part, _)| part).collect();
+        let again = |(part, _)| Pending {
+            part,
+            is_doubtful: false,
+        };
+        parts = postponed.rows.into_iter().map(again).collect();
     }
 }
 
 /// Tries each row once. The `hopeless` records are refused instead of postponed.
 async fn round(
     store: &mut dyn Store,
-    mut pending: Vec<Part>,
+    mut pending: Vec<Pending>,
     hopeless: &HashSet<usize>,
     skipped: &mut Vec<Part>,
     refuse: &mut (impl FnMut(Refused) -> Result<(), ConnectorError> + Send),
 ) -> Result<Postponed, BatchError> {
     let mut postponed = Postponed::default();
+    let mut queued = Queued::default();
     // A stack: the next rows to write are its last entry.
     pending.reverse();
 
-    while let Some(part) = pending.pop() {
-        let is_single = part.rows.len() == 1;
-        let must_wait = postponed.precedes(&part);
-        if must_wait && is_single {
-            postponed.add(part, None);
+    while let Some(next) = pending.pop() {
+        let must_wait = postponed.precedes(&next.part);
+        if next.part.rows.len() > 1 {
+            // Without rollback, a failed statement keeps its earlier rows.
+            let pieces = if must_wait || next.part.step.target.coupling == Coupling::NoRollback {
+                split(&next.part, &Suspects::default())
+            } else {
+                write_or_split(store, &mut queued, next).await?
+            };
+            pending.extend(pieces.into_iter().rev());
             continue;
         }
 
-        // Without rollback, a failed statement keeps its earlier rows.
-        if !must_wait && (is_single || part.step.target.coupling != Coupling::NoRollback) {
-            let Some(mut error) = try_part(store, &part).await? else {
-                continue;
-            };
-            if is_single && error.awaits == Some(Awaited::SameRow) {
-                skipped.push(part);
-                continue;
-            }
-
-            // Any error may be the consequence of a postponed row.
-            let may_pass = error.awaits.is_some() || !postponed.rows.is_empty();
-            if is_single && may_pass && !hopeless.contains(&record_of(&part)) {
-                postponed.add(part, Some(error));
-                continue;
-            }
-            if is_single {
-                if error.column.is_none() {
-                    error.column = store.find_rejected_column(&part.step, part.rows.start).await?;
-                }
-                let problem = format!("was refused by table \"{}\": {error}", part.step.target.table);
-                let refused = Refused {
-                    record: record_of(&part),
-                    problem: problem.into(),
-                };
-                refuse(refused).map_err(BatchError::Refused)?;
-                continue;
-            }
+        let part = next.part;
+        if must_wait {
+            postponed.add(part, None);
+            continue;
+        }
+        let Some(mut error) = try_part(store, &mut queued, &part).await? else {
+            continue;
+        };
+        if error.awaits == Some(Awaited::SameRow) {
+            skipped.push(part);
+            continue;
         }
 
-        let Part { step, rows } = part;
-        let middle = rows.start + rows.len() / 2;
-        let halves = [middle..rows.end, rows.start..middle];
-        pending.extend(halves.map(|rows| Part {
-            step: Arc::clone(&step),
-            rows,
-        }));
+        // Any error may be the consequence of a postponed row.
+        let may_pass = error.awaits.is_some() || !postponed.rows.is_empty();
+        if may_pass && !hopeless.contains(&record_of(&part)) {
+            postponed.add(part, Some(error));
+            continue;
+        }
+
+        if error.column.is_none() {
+            error.column = store.find_rejected_column(&mut queued, &part).await?;
+        }
+        let problem = format!("was refused by table \"{}\": {error}", part.step.target.table);
+        let refused = Refused {
+            record: record_of(&part),
+            problem: problem.into(),
+        };
+        refuse(refused).map_err(BatchError::Refused)?;
     }
+
+    queued.flush(store).await?;
     Ok(postponed)
 }
 
-/// Writes the part, or undoes it and returns why one of its rows was rejected.
-async fn try_part(store: &mut dyn Store, part: &Part) -> Result<Option<RowError>, WriteError> {
+/// Writes several rows, or returns the pieces to try instead.
+async fn write_or_split(
+    store: &mut dyn Store,
+    queued: &mut Queued,
+    Pending { part, is_doubtful }: Pending,
+) -> Result<Vec<Pending>, WriteError> {
+    if !is_doubtful && try_part(store, queued, &part).await?.is_none() {
+        return Ok(Vec::new());
+    }
+
+    let suspects = store.probe(queued, &part).await;
+    let suspects = suspects.map_err(|error| part.error(error))?;
+    if is_doubtful && suspects.rows.is_empty() && try_part(store, queued, &part).await?.is_none() {
+        return Ok(Vec::new());
+    }
+    Ok(split(&part, &suspects))
+}
+
+/// Splits several rows so that each suspect is alone, or in half if there is none.
+fn split(Part { step, rows }: &Part, suspects: &Suspects) -> Vec<Pending> {
+    let mut bounds = vec![rows.start];
+    if suspects.rows.is_empty() {
+        bounds.push(rows.start + rows.len() / 2);
+    }
+    bounds.extend(suspects.rows.iter().flat_map(|&row| [row, row + 1]));
+    bounds.push(rows.end);
+    bounds.dedup();
+
+    let piece = |piece: Range<usize>| Pending {
+        is_doubtful: suspects.is_partial && piece.end == rows.end,
+        part: Part {
+            step: Arc::clone(step),
+            rows: piece,
+        },
+    };
+    bounds
+        .array_windows()
+        .map(|&[start, end]| piece(start..end))
+        .collect()
+}
+
+/// Writes the part, or queues its rollback and returns why one of its rows was rejected.
+async fn try_part(
+    store: &mut dyn Store,
+    queued: &mut Queued,
+    part: &Part,
+) -> Result<Option<RowError>, WriteError> {
     // Skip the savepoint for a non-transactional table: it would undo nothing, and MySQL with GTIDs rejects writes to
     // such a table after a savepoint.
     let has_savepoint = part.step.target.coupling != Coupling::NoRollback;
     if has_savepoint {
-        store.run("SAVEPOINT part").await?;
+        queued.push(&["SAVEPOINT part"]);
     }
 
-    let error = match store.write(std::slice::from_ref(part)).await {
+    let error = match store.write_after(queued, part).await {
         Ok(()) => {
             if has_savepoint {
-                store.run("RELEASE SAVEPOINT part").await?;
+                queued.push(&["RELEASE SAVEPOINT part"]);
             }
             return Ok(None);
         }
@@ -252,9 +315,7 @@ async fn try_part(store: &mut dyn Store, part: &Part) -> Result<Option<RowError>
 
     if has_savepoint {
         // Release the savepoint too: in PostgreSQL, each unreleased one uses an entry in the shared lock table.
-        store
-            .run("ROLLBACK TO SAVEPOINT part; RELEASE SAVEPOINT part")
-            .await?;
+        queued.push(&["ROLLBACK TO SAVEPOINT part", "RELEASE SAVEPOINT part"]);
     }
     Ok(Some(error))
 }

@@ -278,6 +278,47 @@ impl From<DbError> for WriteError {
     }
 }
 
+/// Savepoint statements that are sent with the next request, which saves their round trips. They stay in the queue until
+/// they are sent, so a write that fails before it sends anything does not lose them.
+#[derive(Debug, Default)]
+pub(crate) struct Queued(Vec<&'static str>);
+
+impl Queued {
+    pub(crate) fn push(&mut self, statements: &[&'static str]) {
+        self.0.extend(statements);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn sql(&self) -> String {
+        self.0.join(";")
+    }
+
+    /// Empties the queue. The caller has to send the result.
+    pub(crate) fn take(&mut self) -> String {
+        std::mem::take(self).sql()
+    }
+
+    /// Sends the statements in a request of their own.
+    pub(crate) async fn flush(&mut self, store: &mut (impl Store + ?Sized)) -> Result<(), DbError> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        store.run(&self.take()).await
+    }
+}
+
+/// The rows that failed in [`Store::probe`]. They only determine where a part is split.
+#[derive(Debug, Default)]
+pub(crate) struct Suspects {
+    /// In ascending order.
+    pub(crate) rows: Vec<usize>,
+    /// Whether the probe ended at the last suspect, so that the later rows are untested.
+    pub(crate) is_partial: bool,
+}
+
 /// A database connection for the sink. Discard it after an error whose `DbError::remedy` is `Reconnect`.
 #[async_trait]
 pub(crate) trait Store: Send {
@@ -331,8 +372,24 @@ pub(crate) trait Store: Send {
     /// roll back, since earlier rows may have been written.
     async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError>;
 
-    /// Finds the column that caused this row's rejection, for errors that do not name one.
-    async fn find_rejected_column(&mut self, _step: &Step, _row: usize) -> Result<Option<String>, DbError> {
+    /// Like [`Self::write`], after the queued statements.
+    async fn write_after(&mut self, queued: &mut Queued, part: &Part) -> Result<(), WriteError> {
+        queued.flush(self).await?;
+        self.write(std::slice::from_ref(part)).await
+    }
+
+    /// Finds the rows that are likely to be rejected, by a trial write after the queued statements. Queues the rollback
+    /// of the trial. A store without round trips does not need this.
+    async fn probe(&mut self, _queued: &mut Queued, _part: &Part) -> Result<Suspects, DbError> {
+        Ok(Suspects::default())
+    }
+
+    /// Finds the column that caused the rejection of the part's only row, for errors that do not name one.
+    async fn find_rejected_column(
+        &mut self,
+        _queued: &mut Queued,
+        _part: &Part,
+    ) -> Result<Option<String>, DbError> {
         Ok(None)
     }
 

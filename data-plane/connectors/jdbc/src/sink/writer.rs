@@ -56,7 +56,7 @@ impl BatchError {
 pub(crate) enum Pass {
     /// Expects that every row is accepted.
     Optimistic,
-    /// Finds the rejected rows by bisection.
+    /// Splits the batch until the rejected rows are alone.
     Isolating,
     /// Also checks deferred constraints after each statement, because a failed `COMMIT` does not identify the row.
     IsolatingDeferred,

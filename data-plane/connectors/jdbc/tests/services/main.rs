@@ -46,6 +46,7 @@ mod sink_missing_rows;
 mod sink_model;
 mod sink_outages;
 mod sink_postgres;
+mod sink_rejected_rows;
 mod sink_restores;
 mod sink_rollback;
 mod sink_source_types;

@@ -15,7 +15,7 @@ use crate::sinks::{CONFLUENT, Sink, UPSERT, name, names};
 /// Long enough that a busy machine sends all pipelined statements before the first response arrives.
 const PIPELINE_DELAY: Duration = Duration::from_millis(500);
 
-fn proxied_url(db: &AnyDatabase, trips: &RoundTrips) -> String {
+pub(crate) fn proxied_url(db: &AnyDatabase, trips: &RoundTrips) -> String {
     let (server, url) = match db {
         AnyDatabase::Postgres(db) => (&db.server, db.url_with("&sslmode=disable")),
         AnyDatabase::MariaDb(db) => (

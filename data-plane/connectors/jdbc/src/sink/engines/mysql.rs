@@ -3,6 +3,7 @@
 
 mod catalog;
 mod literals;
+mod probe;
 mod refused;
 mod repeated_hour;
 pub(crate) mod verify;
@@ -18,7 +19,8 @@ use towpath_sql_client::silence::SilenceTimeouts;
 use towpath_sql_client::table::TableId;
 
 use crate::sink::store::{
-    Action, Coupling, Descriptions, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError,
+    Action, Coupling, Descriptions, Part, Queued, Step, Store, Suspects, TableFacts, Target, UniqueKey,
+    WriteError,
 };
 use literals::Literals;
 use repeated_hour::RepeatedHours;
@@ -68,6 +70,8 @@ struct Request<'p> {
     has_other_tables: bool,
     /// The action of the last statement.
     action: Option<Action>,
+    /// Whether `sql` begins with the [`Queued`] statements.
+    has_queued: bool,
 }
 
 impl<'p> Request<'p> {
@@ -205,6 +209,35 @@ impl Store for MySqlStore {
         self.send(&mut request).await
     }
 
+    async fn write_after(&mut self, queued: &mut Queued, part: &Part) -> Result<(), WriteError> {
+        self.look_up_repeated_hours(std::slice::from_ref(part)).await?;
+        let mut request = Request {
+            sql: queued.sql(),
+            has_queued: true,
+            ..Request::default()
+        };
+        let written = match self.add_part(&mut request, part).await {
+            Ok(()) => self.send(&mut request).await,
+            failed => failed,
+        };
+
+        // A row that cannot be encoded fails the write before the request is sent.
+        if !request.has_queued {
+            *queued = Queued::default();
+        }
+        written
+    }
+
+    async fn probe(&mut self, queued: &mut Queued, part: &Part) -> Result<Suspects, DbError> {
+        queued.push(&["SAVEPOINT probe"]);
+        let first = probe::first_rejected_row(self, queued, part).await?;
+        queued.push(&["ROLLBACK TO SAVEPOINT probe", "RELEASE SAVEPOINT probe"]);
+        Ok(Suspects {
+            rows: first.into_iter().collect(),
+            is_partial: first.is_some(),
+        })
+    }
+
     async fn close(self: Box<Self>) {
         self.session.close().await;
     }
@@ -276,7 +309,7 @@ impl MySqlStore {
     async fn send(&mut self, request: &mut Request<'_>) -> Result<(), WriteError> {
         request.end_statement();
         let request = std::mem::take(request);
-        if request.table.is_none() {
+        if request.sql.is_empty() {
             return Ok(());
         }
         let table = request.table.filter(|_| !request.has_other_tables);

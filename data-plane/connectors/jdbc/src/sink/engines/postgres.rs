@@ -4,12 +4,14 @@
 
 mod arrays;
 mod catalog;
+mod probe;
 mod refused;
 pub(crate) mod verify;
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::ops::Range;
+use std::pin::Pin;
 
 use async_trait::async_trait;
 use futures::FutureExt;
@@ -21,10 +23,10 @@ use towpath_sql_client::postgres::PostgresClient;
 use towpath_sql_client::silence::{SilenceTimeouts, TARGET_LIMIT};
 use towpath_sql_client::table::TableId;
 
-use crate::sink::cell::Cell;
 use crate::sink::row_faults::RowFault;
 use crate::sink::store::{
-    Action, Coupling, Descriptions, Fingerprint, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError,
+    Action, Coupling, Descriptions, Fingerprint, Part, Queued, Step, Store, Suspects, TableFacts, Target,
+    UniqueKey, WriteError,
 };
 use arrays::{Column, Wire};
 
@@ -82,70 +84,70 @@ impl Store for PostgresClient {
     }
 
     async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError> {
-        let mut statements = Vec::with_capacity(parts.len());
-        for part in parts {
-            statements.extend(split(part).into_iter().map(|rows| (part, rows)));
-        }
-
-        let tables: HashSet<_> = parts.iter().map(|part| part.step.target.number).collect();
-        for group in statements.chunks(PIPELINE_DEPTH + 2 * tables.len()) {
-            let mut sent = Vec::with_capacity(group.len());
-            for (part, rows) in group {
-                let mut write = Box::pin(maybe_done(write_rows(self, &part.step, rows.clone())));
-                // Poll once now: the client sends a request on the first poll, so this keeps the statements in order.
-                write.as_mut().now_or_never();
-                sent.push((part, write));
-                // Let the connection send the first statements while the others are encoded.
-                if sent.len().is_power_of_two() && sent.len() < group.len() {
-                    tokio::task::yield_now().await;
-                }
-            }
-
-            for (part, mut write) in sent {
-                // The timeout starts here, so that it does not include the statements before this one.
-                self.with_socket_timeout(write.as_mut())
-                    .await
-                    .map_err(|error| part.error(error))?;
-                if let Some(Err(error)) = write.as_mut().take_output() {
-                    return Err(part.error(error));
-                }
-            }
-        }
-        Ok(())
+        write_parts(self, parts).await
     }
 
-    /// Finds the column that caused a rejection by testing each value of the row separately.
-    async fn find_rejected_column(&mut self, step: &Step, row: usize) -> Result<Option<String>, DbError> {
-        for (index, target) in step.target.columns.iter().enumerate() {
-            if is_too_long(&step.row(row)[index], &target.declared) {
-                return Ok(Some(target.name.clone()));
-            }
+    async fn write_after(&mut self, queued: &mut Queued, part: &Part) -> Result<(), WriteError> {
+        // Poll once now, so that the queued statements are sent first.
+        let mut first = maybe_done(probe::control(self, queued.take()));
+        (&mut first).now_or_never();
 
-            self.run("SAVEPOINT value").await?;
-            let value = column(step, index, Wire::for_column(target), row..row + 1);
-            let via = match Wire::for_column(target) {
-                Wire::Numeric => "::numeric",
-                Wire::Bit => "::int",
-                _ => "",
-            };
-            let sql = format!("SELECT r.c{via}::{} FROM unnest($1) AS r(c)", target.declared);
-            let parameters: [(&(dyn ToSql + Sync), Type); 1] = [(&value, value.array_type())];
-            let asked = self
-                .with_socket_timeout(self.client().execute_typed(&sql, &parameters))
-                .await?;
-            self.run("ROLLBACK TO SAVEPOINT value; RELEASE SAVEPOINT value")
-                .await?;
+        let writing = write_parts(self, std::slice::from_ref(part));
+        let (answered, written) = join(self.with_socket_timeout(&mut first), writing).await;
+        answered?;
+        Pin::new(&mut first).take_output().transpose()?;
+        written
+    }
 
-            if asked.is_err_and(|error| error.code().is_some()) {
-                return Ok(Some(target.name.clone()));
-            }
-        }
-        Ok(None)
+    async fn probe(&mut self, queued: &mut Queued, part: &Part) -> Result<Suspects, DbError> {
+        probe::rows(self, queued, part).await
+    }
+
+    async fn find_rejected_column(
+        &mut self,
+        queued: &mut Queued,
+        part: &Part,
+    ) -> Result<Option<String>, DbError> {
+        probe::columns(self, queued, part).await
     }
 
     async fn close(self: Box<Self>) {
         PostgresClient::close(*self).await;
     }
+}
+
+async fn write_parts(session: &PostgresClient, parts: &[Part]) -> Result<(), WriteError> {
+    let mut statements = Vec::with_capacity(parts.len());
+    for part in parts {
+        statements.extend(split(part).into_iter().map(|rows| (part, rows)));
+    }
+
+    let tables: HashSet<_> = parts.iter().map(|part| part.step.target.number).collect();
+    for group in statements.chunks(PIPELINE_DEPTH + 2 * tables.len()) {
+        let mut sent = Vec::with_capacity(group.len());
+        for (part, rows) in group {
+            let mut write = Box::pin(maybe_done(write_rows(session, &part.step, rows.clone())));
+            // Poll once now: the client sends a request on the first poll, so this keeps the statements in order.
+            write.as_mut().now_or_never();
+            sent.push((part, write));
+            // Let the connection send the first statements while the others are encoded.
+            if sent.len().is_power_of_two() && sent.len() < group.len() {
+                tokio::task::yield_now().await;
+            }
+        }
+
+        for (part, mut write) in sent {
+            // The timeout starts here, so that it does not include the statements before this one.
+            session
+                .with_socket_timeout(write.as_mut())
+                .await
+                .map_err(|error| part.error(error))?;
+            if let Some(Err(error)) = write.as_mut().take_output() {
+                return Err(part.error(error));
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn write_rows(session: &PostgresClient, step: &Step, rows: Range<usize>) -> Result<(), DbError> {
@@ -255,18 +257,6 @@ fn column(step: &Step, index: usize, wire: Wire, rows: Range<usize>) -> Column<'
         index,
         wire,
         rows,
-    }
-}
-
-/// Whether the text exceeds the column's length. This is checked here because a cast would truncate instead of failing.
-fn is_too_long(cell: &Cell, declared: &str) -> bool {
-    let is_text = declared.starts_with("character");
-    let most = declared
-        .split_once('(')
-        .and_then(|(_, rest)| rest.trim_end_matches(')').parse().ok());
-    match (cell, most) {
-        (Cell::Text(text), Some(most)) if is_text => text.trim_end_matches(' ').chars().count() > most,
-        _ => false,
     }
 }
 
