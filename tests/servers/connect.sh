@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The Java Kafka Connect runtime, one distributed worker: what Towpath is compared with. kafka/pom.xml has the version.
 # Further connectors can be put into the folder that CONNECT_PLUGINS names, before a restart, and further settings into
-# extra.properties beside that folder.
+# extra.properties beside that folder. Jars in the folder `lib` beside it are on the class path.
 
 about="Kafka Connect (Java), distributed"
 needs=(kafka)
@@ -32,7 +32,7 @@ plugin.discovery=hybrid_warn
 connector.client.config.override.policy=All
 END
     if [[ -f $data/extra.properties ]]; then cat "$data/extra.properties" >>"$dir/connect.properties"; fi
-    kafka_java -Xms256m -Xmx2g "${server_options[@]}"
+    extra_class_path="$data/lib/*" kafka_java -Xms256m -Xmx2g "${server_options[@]}"
     command+=(org.apache.kafka.connect.cli.ConnectDistributed "$dir/connect.properties")
 }
 

@@ -8,7 +8,7 @@ java_host_source="$files/../../data-plane/java-host"
 mapfile -t java_host_files < <(find "$java_host_source" -type f | sort)
 java_host=$(cache_folder java-host "${java_host_files[@]}")
 java_connectors=$(cache_folder java-connectors "$files/java-plugins/pom.xml")
-published_connectors=(file mirror debezium-postgres debezium-mysql debezium-mariadb debezium-jdbc mongodb iceberg)
+published_connectors=(file mirror debezium-postgres debezium-mysql debezium-mariadb debezium-jdbc debezium-scripting mongodb iceberg)
 scripting_repository="$TOWPATH_CACHE/debezium-scripting-3.5.0.Final"
 own_plugins=$(cache_folder java-own-plugins "$files"/java-plugins/*.java)
 avro_source="$files/../benchmarks/java"
@@ -30,7 +30,8 @@ build_java_host() { PATH="$JAVA_HOME/bin:$PATH" "$java_host_source/build" "$@"; 
 # Each connector is a profile of the pom.
 download_connector() { # FOLDER NAME
     cp "$files/java-plugins/pom.xml" "$java_connectors/$2.xml" &&
-        maven -f "$java_connectors/$2.xml" -P "$2" dependency:copy-dependencies -DincludeScope=runtime "-DoutputDirectory=$1"
+        maven -f "$java_connectors/$2.xml" -P "$2" dependency:copy-dependencies -DincludeScope=runtime "-DoutputDirectory=$1" &&
+        if [[ $2 == debezium-scripting ]]; then cp "$(repository)"/io/debezium/"$2"/*/*.jar "$1"; fi
 }
 
 # Prints a Maven repository whose only release of Debezium's scripted transforms is copied from Maven Central.

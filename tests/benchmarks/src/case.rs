@@ -17,6 +17,7 @@ pub(crate) enum Case {
     SinkFile,
     Json,
     Converters,
+    Filter,
     JavaPlugins,
     JdbcSink,
 }
@@ -50,6 +51,11 @@ impl Case {
             Self::JdbcSink => &[
                 Variant::Upsert(Database::Postgres),
                 Variant::Upsert(Database::MariaDb),
+            ],
+            // The first variant shows what the same sink costs without the filter.
+            Self::Filter => &[
+                Variant::Structured(Structured::AvroRead),
+                Variant::Structured(Structured::Filter),
             ],
             Self::Converters => &[
                 Variant::Structured(Structured::JsonRead),

@@ -8,6 +8,7 @@
 //! - Replicate: whole copies by `kcctl replicate`, compared with the database's own replication and Debezium.
 //! - Verify: the time and memory of a verification, compared with the first copy.
 //! - Cores: how much faster one task is on two cores.
+//! - Expressions: the time that `Compute` takes per record.
 //! - Replicas: CDC into many partitions with three replicas, including the cost in the brokers.
 //! - Failover: how long records and API requests are delayed when a process fails.
 //! - Limits: how closely rate limits and the memory budget hold.
@@ -20,7 +21,9 @@ mod cdc;
 mod control_plane;
 mod copy;
 mod cores;
+mod expressions;
 mod failover;
+mod filter;
 mod flow;
 mod group;
 mod java_plugins;
@@ -81,6 +84,10 @@ enum Command {
     Json(Throughput),
     /// Pass structured records through the JSON and Avro converters and five transforms
     Converters(Throughput),
+    /// Filter Avro records on two fields with `Compute`, compared with Debezium's Groovy filter
+    Filter(Throughput),
+    /// Time the filters and computed fields of `Compute`, without a converter or a broker
+    Expressions(expressions::Args),
     /// Run Kafka's file source and a Debezium snapshot, from the same jars in both runtimes
     JavaPlugins(Throughput),
     /// Upsert into PostgreSQL and MariaDB, compared with Debezium's JDBC sink
@@ -152,6 +159,8 @@ async fn main() -> ExitCode {
         Command::SinkFile(args) => measure(Case::SinkFile, &args).await,
         Command::Json(args) => measure(Case::Json, &args).await,
         Command::Converters(args) => measure(Case::Converters, &args).await,
+        Command::Filter(args) => measure(Case::Filter, &args).await,
+        Command::Expressions(args) => expressions::run(&args).await,
         Command::JavaPlugins(args) => measure(Case::JavaPlugins, &args).await,
         Command::JdbcSink(args) => measure(Case::JdbcSink, &args).await,
         Command::Cdc(args) => cdc::run(&args).await,
@@ -181,7 +190,10 @@ async fn main() -> ExitCode {
 async fn measure(case: Case, args: &Throughput) -> Outcome<()> {
     let mut report = Report::new(args.json);
     let mut systems = args.systems.clone();
-    if matches!(case, Case::Converters | Case::JavaPlugins | Case::JdbcSink) {
+    if matches!(
+        case,
+        Case::Converters | Case::Filter | Case::JavaPlugins | Case::JdbcSink
+    ) {
         systems.retain(|system| *system != System::Librdkafka);
     }
 

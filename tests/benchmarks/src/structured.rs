@@ -30,6 +30,8 @@ pub(crate) enum Structured {
     AvroWrite,
     /// `AvroRead` plus five transforms.
     Transforms,
+    /// `AvroRead` plus the transform from `filter`, which differs between the systems.
+    Filter,
 }
 
 impl Structured {
@@ -41,6 +43,7 @@ impl Structured {
             Self::AvroRead => "avro-read",
             Self::AvroWrite => "avro-write",
             Self::Transforms => "avro-transforms",
+            Self::Filter => "avro-filter",
         }
     }
 
@@ -53,7 +56,7 @@ impl Structured {
         let mut config = match self {
             Self::JsonRead => json!({ "value.converter": JSON, "value.converter.schemas.enable": "false" }),
             Self::JsonSchemasRead | Self::JsonSchemasWrite => json!({ "value.converter": JSON }),
-            Self::AvroRead | Self::AvroWrite | Self::Transforms => json!({
+            Self::AvroRead | Self::AvroWrite | Self::Transforms | Self::Filter => json!({
                 "value.converter": "io.apicurio.registry.utils.converter.AvroConverter",
                 "value.converter.apicurio.registry.url": registry,
                 "value.converter.apicurio.registry.auto-register": "true",
@@ -64,7 +67,7 @@ impl Structured {
         match self {
             Self::JsonSchemasWrite | Self::AvroWrite => merge(&mut config, fields_of_a_line()),
             Self::Transforms => merge(&mut config, five_transforms()),
-            Self::JsonRead | Self::JsonSchemasRead | Self::AvroRead => {}
+            Self::JsonRead | Self::JsonSchemasRead | Self::AvroRead | Self::Filter => {}
         }
         config
     }
@@ -72,7 +75,7 @@ impl Structured {
     /// Fills the input topic and returns the size of each value.
     pub(crate) async fn fill(self, kafka: &str, registry: &str, topic: &str, records: u64) -> Outcome<usize> {
         let schema_id = match self {
-            Self::AvroRead | Self::Transforms => register(registry, topic).await?,
+            Self::AvroRead | Self::Transforms | Self::Filter => register(registry, topic).await?,
             _ => 0,
         };
         let message = |number| match self {
@@ -124,16 +127,16 @@ fn five_transforms() -> Value {
 }
 
 /// A test record. Each number has a fixed digit count, so that all lines in the sink's file have the same length.
-struct Order {
-    id: u64,
+pub(crate) struct Order {
+    pub(crate) id: u64,
     customer: String,
-    quantity: u64,
-    price: f64,
+    pub(crate) quantity: u64,
+    pub(crate) price: f64,
     created: u64,
 }
 
 impl Order {
-    fn new(number: u64) -> Self {
+    pub(crate) fn new(number: u64) -> Self {
         Self {
             id: FIRST_ID + number,
             customer: format!("Customer {}", 1_000_000 + number % 100_000),

@@ -14,7 +14,8 @@ use towpath_testkit::{Service, Services};
 
 use crate::Outcome;
 use crate::apicurio_converter;
-use crate::case::{Case, Variant};
+use crate::case::{Case, Variant, merge};
+use crate::filter;
 use crate::java_plugins;
 use crate::java_process::CommandLine;
 use crate::jdbc_sink;
@@ -63,7 +64,8 @@ impl Bench {
         if with_java {
             needed.push(Service::Connect);
         }
-        if case == Case::Converters {
+        let uses_avro = matches!(case, Case::Converters | Case::Filter);
+        if uses_avro {
             needed.push(Service::Apicurio);
         }
         if case == Case::JavaPlugins {
@@ -84,7 +86,10 @@ impl Bench {
             jdbc_sink::install(&services, &plugins).await?;
             services.restart(Service::Connect).await?;
         }
-        if with_java && case == Case::Converters {
+        if with_java && case == Case::Filter {
+            filter::install(&services, &CommandLine::find(services.connect_url())?).await?;
+        }
+        if with_java && uses_avro {
             apicurio_converter::install(&CommandLine::find(services.connect_url())?)?;
             services.restart(Service::Connect).await?;
         }
@@ -97,7 +102,7 @@ impl Bench {
         };
         Ok(Self {
             registry: match case {
-                Case::Converters => services.schema_registry_url().to_owned(),
+                Case::Converters | Case::Filter => services.schema_registry_url().to_owned(),
                 _ => String::new(),
             },
             plugin_lines: match case {
@@ -190,7 +195,7 @@ impl Bench {
     ) -> Outcome<Figures> {
         let name = self.new_name("bench");
         let output = self.folder.path().join(format!("{name}.out"));
-        let (topic, config) = if let Variant::Upsert(database) = prepared.variant {
+        let (topic, mut config) = if let Variant::Upsert(database) = prepared.variant {
             database.empty_table(&self.services).await?;
             (
                 prepared.topic.clone(),
@@ -203,6 +208,14 @@ impl Bench {
             self.create_topic(&topic).await?;
         }
 
+        let is_filtered = prepared.variant == Variant::Structured(Structured::Filter);
+        let expected = if is_filtered {
+            merge(&mut config, filter::config(system));
+            filter::kept_ids(self.records).count().try_into()?
+        } else {
+            self.records
+        };
+
         let watcher = TopicWatcher::new(self.services.kafka_bootstrap(), &topic);
         let before = usage(pid)?;
         let began = Instant::now();
@@ -210,7 +223,7 @@ impl Bench {
             .await?;
 
         let mut asked = began;
-        while self.done(prepared, &watcher, &output).await < self.records {
+        while self.done(prepared, &watcher, &output).await < expected {
             if asked.elapsed() > FAILURE_CHECK_INTERVAL {
                 asked = Instant::now();
                 if let Some(trace) = rest.failure(&name).await {
@@ -226,6 +239,9 @@ impl Bench {
         let after = usage(pid)?;
         let seconds = began.elapsed().as_secs_f64();
         rest.delete(&name).await?;
+        if is_filtered {
+            filter::check_output(system, &output, self.records)?;
+        }
         let _absent = std::fs::remove_file(&output);
         Ok(figures(
             self.records,

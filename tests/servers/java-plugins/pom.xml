@@ -47,6 +47,14 @@
       </dependencies>
     </profile>
     <profile>
+      <id>debezium-scripting</id>
+      <!-- Only the plugin's libraries. java-plugins.sh adds its jar, because Maven Central lacks the parent of its pom. -->
+      <dependencies>
+        <dependency><groupId>io.debezium</groupId><artifactId>debezium-connect-plugins</artifactId><version>3.5.0.Final</version></dependency>
+        <dependency><groupId>org.apache.groovy</groupId><artifactId>groovy-jsr223</artifactId><version>4.0.32</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>mongodb</id>
       <dependencies>
         <dependency><groupId>org.mongodb.kafka</groupId><artifactId>mongo-kafka-connect</artifactId><version>2.0.1</version></dependency>

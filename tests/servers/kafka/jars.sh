@@ -47,10 +47,10 @@ format_storage() { # PROPERTIES STORAGE_TOOL_ARG...
     "${command[@]}" kafka.tools.StorageTool format "${quorum[@]}" -t "$id" -c "$@"
 }
 
-# Sets `command` to the start of a command line; the class and its arguments follow.
+# Sets `command` to the start of a command line; the class and its arguments follow. `extra_class_path` is optional.
 kafka_java() { # JVM_OPTION...
     command=(
-        "$(need_jdk 17)/bin/java" "$@" -cp "$kafka_home/lib/*"
+        "$(need_jdk 17)/bin/java" "$@" -cp "$kafka_home/lib/*${extra_class_path:+:$extra_class_path}"
         "-Dlog4j2.configurationFile=$files/kafka/log4j2.properties"
     )
 }
