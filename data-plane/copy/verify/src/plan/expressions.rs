@@ -146,7 +146,8 @@ impl<'a> Step<'a> {
             return Some(self.doubt(&key));
         }
 
-        let deletes_rows = guarded.is_some() && self.get("filtered.updates") != Some("drop");
+        let keeps_deletes = guarded.is_some() || paths(rule).any(|path| path.starts_with("value.after."));
+        let deletes_rows = keeps_deletes && self.get("filtered.updates") != Some("drop");
         (reads_value(rule) && !deletes_rows).then(|| self.stale_row_doubt(&key))
     }
 
@@ -171,7 +172,7 @@ impl<'a> Step<'a> {
     fn stale_row_doubt(&self, key: &str) -> String {
         format!(
             "the {}'s `{key}` drops updates, so the copy keeps earlier versions of rows; to delete those rows instead, \
-             filter whole change events with a `keep.if` that starts with `value.op == 'd' ||`, and leave \
+             filter whole change events with a `keep.if` on the columns of `value.after`, and leave \
              `filtered.updates` unset",
             self.connector()
         )
@@ -256,6 +257,8 @@ mod tests {
                 true,
             ),
             ("key.tenant == 'eu'", &[], true),
+            ("value.after.total > 100", &[], true),
+            ("has(value.after)", &[], false),
             ("value.op == 'd' || value.after.total > 100", &drop, false),
             ("value.total > 100", &[], false),
             (
