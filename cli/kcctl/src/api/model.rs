@@ -77,7 +77,7 @@ pub(crate) struct Offsets {
     pub(crate) offsets: Vec<Offset>,
 }
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Offset {
     pub(crate) partition: Value,
     #[serde(default)]

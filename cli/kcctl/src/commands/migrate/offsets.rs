@@ -1,6 +1,8 @@
 //! Copies the offsets of a connector that is stopped on both sides. The clusters often share an offsets topic, but no
 //! API reports whether they do.
 
+use std::collections::HashMap;
+
 use serde_json::Value;
 
 use super::args::OffsetsFrom;
@@ -29,12 +31,14 @@ pub(super) async fn copy(
 
     let newest = origin.offsets(name).await?.offsets;
     let present = destination.offsets(name).await?.offsets;
+    let [newest_by_partition, present_by_partition] = [&newest[..], &present].map(by_partition);
+    let is_present = |new: &Offset| present_by_partition.get(&new.partition) == Some(&&new.offset);
     let has_changed = |offsets: &[Offset]| entry.offsets.is_some_and(|left| left != checksum(offsets.iter()));
     if to == Side::Connect && has_changed(&present) && chosen != Some(OffsetsFrom::Towpath) {
         // Kafka Connect's offsets have changed, which has two explanations. With a shared topic, they can be ahead of
         // Towpath's after a crash. With separate topics, the connector ran there again, perhaps by accident, and they
         // may be far behind. Source offsets have no order, so only the user can decide.
-        if chosen.is_none() && has_changed(&newest) && !newest.iter().all(|new| present.contains(new)) {
+        if chosen.is_none() && has_changed(&newest) && !newest.iter().all(is_present) {
             return Err(MigrateError::OffsetsDiverged.into());
         }
         sides.towpath.printer.note(&format!(
@@ -47,7 +51,7 @@ pub(super) async fn copy(
     let handed_over = checksum(newest.iter());
     let mut changes: Vec<Offset> = present
         .iter()
-        .filter(|old| newest.iter().all(|new| new.partition != old.partition))
+        .filter(|old| !newest_by_partition.contains_key(&old.partition))
         .map(|old| Offset {
             partition: old.partition.clone(),
             offset: Value::Null,
@@ -64,11 +68,18 @@ pub(super) async fn copy(
         changes.clear();
     }
 
-    changes.extend(newest.into_iter().filter(|new| !present.contains(new)));
+    changes.extend(newest.iter().filter(|new| !is_present(new)).cloned());
     if !changes.is_empty() {
         destination
             .alter_offsets(name, &Offsets { offsets: changes })
             .await?;
     }
     Ok(Some(handed_over))
+}
+
+fn by_partition(offsets: &[Offset]) -> HashMap<&Value, &Value> {
+    offsets
+        .iter()
+        .map(|stored| (&stored.partition, &stored.offset))
+        .collect()
 }
