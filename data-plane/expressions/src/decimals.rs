@@ -81,7 +81,14 @@ fn widened(decimal: &Decimal, scale: i32) -> Cow<'_, BigInt> {
 
 pub(crate) fn compare(left: &Decimal, right: &Decimal) -> Ordering {
     let scale = left.scale().max(right.scale());
-    widened(left, scale).cmp(&widened(right, scale))
+    let small = |decimal: &Decimal| {
+        let power = 10_i128.checked_pow(scale.abs_diff(decimal.scale()))?;
+        decimal.unscaled().to_i128()?.checked_mul(power)
+    };
+    match small(left).zip(small(right)) {
+        Some((left, right)) => left.cmp(&right),
+        None => widened(left, scale).cmp(&widened(right, scale)),
+    }
 }
 
 pub(crate) fn calculate(operator: Arithmetic, left: &Decimal, right: &Decimal) -> Result<Decimal, Problem> {

@@ -36,6 +36,7 @@ fn logical_types_and_added_functions_have_their_documented_results() {
         "string(decimals.round(1.005, 2)) == '1.01' && string(decimal('1e-8')) == '0.00000001'",
         "decimals.round(2.5 * 1.19, 2) == 2.98 && decimals.round((value.id + 5) * 1.15, 1) == 8.1 && decimal(7 / 2) == 3.5",
         "!'١'.matches(r'\\d') && 'a_1 b'.matches(r'^[\\w-]{1,255}\\b\\s\\S$') && r'\\d'.matches(r'^\\\\d$')",
+        "decimal('1e40') > value.price && value.price > decimal('1e-40') && decimal('-1e40') < 0",
         "value.id * 1.5 == 3 && value.id + 1u == 3 && value.weight == 0.1 && 7 / 2 == 3",
         "value.note == null && !has(value.note) && !has(value.note.a.b) && !has(value.other) && has(value.id)",
         "coalesce(value.note, value.note + '!', key.id, headers.other, 'x') == 'x' && coalesce(value.note) == null",

@@ -209,7 +209,11 @@ mod tests {
             ("transforms.t.set.value.password", "hmac(value.password)", false),
             ("transforms.t.schema.value.token", "int64", false),
             ("transforms.t.remove", "value.password", false),
-            ("transforms.t.keep.if", "value.a.endsWith('@x.org') ? true : false", false),
+            (
+                "transforms.t.keep.if",
+                "value.a.endsWith('@x.org') ? true : false",
+                false,
+            ),
             ("predicates.p.condition", "has(value.password)", false),
             ("transforms.t.set.header.Authorization", "'abc'", true),
             ("transforms.t.set.value.url", "\"https://a:b@c\"", true),
