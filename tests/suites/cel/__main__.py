@@ -1,7 +1,7 @@
 """usage: python3 -m tests.suites.cel FOLDER KCCTL
 
-FOLDER is tests/simple/testdata in a checkout of github.com/google/cel-spec. Fails if a case differs for a reason that
-docs/reference/expressions.md does not list.
+FOLDER is tests/simple/testdata in a checkout of github.com/google/cel-spec. Fails if a case differs
+for a reason that docs/reference/expressions.md does not list.
 """
 
 import json
@@ -16,8 +16,8 @@ from pathlib import Path
 from .textproto import Message, messages, parse, text
 
 FILES = (
-    "basic comparisons conversions fields fp_math integer_math lists logic macros parse plumbing string string_ext "
-    "timestamps"
+    "basic comparisons conversions fields fp_math integer_math lists logic macros parse plumbing "
+    "string string_ext timestamps"
 )
 # Cases that need Protobuf messages, or functions that Towpath does not offer.
 NOT_OFFERED = re.compile(r"TestAllTypes|google\.protobuf\.\w+\s*\{|strings\.quote|\.format\(")
@@ -36,12 +36,17 @@ def literal(value: Message) -> tuple[str, str]:
             return "list", "[" + ", ".join(literal(each)[1] for each in messages(content, "values")) + "]"
         if kind == "map_value":
             entries = messages(content, "entries")
-            pairs = (": ".join(literal(messages(each, part)[0])[1] for part in ("key", "value")) for each in entries)
+            pairs = (
+                ": ".join(literal(messages(each, part)[0])[1] for part in ("key", "value"))
+                for each in entries
+            )
             return "map", "{" + ", ".join(pairs) + "}"
         [duration] = next(iter(content.values()))
         if not isinstance(duration, dict):
             raise TypeError(kind)
-        seconds, nanos = (int(text(duration, part)) if part in duration else 0 for part in ("seconds", "nanos"))
+        seconds, nanos = (
+            int(text(duration, part)) if part in duration else 0 for part in ("seconds", "nanos")
+        )
         return "google.protobuf.Duration", f"duration('{seconds * 10**9 + nanos}ns')"
 
     if kind == "bytes_value" and isinstance(content, bytes):
@@ -61,7 +66,7 @@ def literal(value: Message) -> tuple[str, str]:
 
 
 def condition(case: Message) -> str:
-    """Returns an expression that is true if the case's result is right, or that fails if the case expects an error."""
+    """Returns an expression that is true for the right result, and fails if the case expects an error."""
     expression = text(case, "expr")
     if "eval_error" in case:
         return f"type({expression}\n) != type"

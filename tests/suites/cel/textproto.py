@@ -8,7 +8,9 @@ from collections.abc import Iterator
 type Scalar = bytes | str
 type Message = dict[str, list[Message | Scalar]]
 
-TOKEN = re.compile(r"""#.*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\[[\w./]+\](?=\s*:?\s*[{<])|[\w.+-]+|[{}<>\[\]]""")
+TOKEN = re.compile(
+    r"""#.*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\[[\w./]+\](?=\s*:?\s*[{<])|[\w.+-]+|[{}<>\[\]]"""
+)
 ESCAPE = re.compile(r"\\(?:u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)|[^\x00-\x7f]")
 
 
@@ -17,7 +19,7 @@ def unquote(token: str) -> bytes:
         text = match[0]
         if text.startswith("\\") and text[1] not in "uU":
             return "?" if text == r"\?" else text
-        character = chr(int(text[2:], 16)) if text.startswith("\\") else text
+        character = text.encode().decode("unicode_escape") if text.startswith("\\") else text
         return "".join(f"\\x{byte:02x}" for byte in character.encode())
 
     return bytes(ast.literal_eval("b" + ESCAPE.sub(as_bytes, token)))

@@ -419,7 +419,7 @@ fn retyped_placeholder_is_kept_or_is_a_data_error() {
     let [record, _] = with_field(Schema::required(Type::Bytes), &Value::Bytes(UNCHANGED.into()));
     let retype = |kind: &str, new: Json| {
         apply(&record, &json!({"value.n": {"type": kind}}), |json| {
-            json["value"]["n"] = new
+            json["value"]["n"] = new;
         })
     };
 
@@ -491,7 +491,7 @@ fn schemaless_number_that_no_type_holds_is_a_data_error() {
         let errors = [
             apply(&record, &json!({}), |sent| sent["value"]["new"] = json.clone()).unwrap_err(),
             apply(&record, &json!({}), |sent| {
-                sent["headers"] = json!([["new", json]])
+                sent["headers"] = json!([["new", json]]);
             })
             .unwrap_err(),
             // The records of a source take this path.
