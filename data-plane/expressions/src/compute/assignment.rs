@@ -38,7 +38,7 @@ impl Assignment {
             && !stored.value.is_null()
             && (self.target.is_value_field() || !context.is_placeholder(stored.value))
         {
-            return Ok(Some(stored.value.clone()));
+            return slot.copy(stored.value).map(Some);
         }
 
         let result = match self.expression.evaluate(input, context) {

@@ -4,7 +4,9 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use towpath_builtins::transforms::SchemaCache;
 use towpath_connect::data::logical;
-use towpath_connect::{ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Type};
+use towpath_connect::{
+    ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value,
+};
 
 use super::assignment::Assignment;
 use super::edit::{self, is_container};
@@ -76,6 +78,16 @@ impl Plans {
 impl Slot {
     pub(super) fn is_optional(&self) -> bool {
         self.schema.as_ref().is_none_or(|schema| schema.is_optional())
+    }
+
+    /// A struct carries its schema, which can differ from the target's in whether it is optional.
+    pub(super) fn copy(&self, stored: &Value) -> Result<Value> {
+        match (stored, &self.schema) {
+            (Value::Struct(stored), Some(schema)) if !Schema::same(stored.schema(), schema) => {
+                Struct::of(Arc::clone(schema), stored.values().to_vec()).map(Value::Struct)
+            }
+            _ => Ok(stored.clone()),
+        }
     }
 }
 

@@ -295,3 +295,12 @@ fn arithmetic_for_a_decimal_target_is_decimal() {
 
     assert_eq!(changed["x"], json!(0.07));
 }
+
+#[test]
+fn required_struct_is_copied_into_an_optional_field() {
+    let input = record(&fields("id int32"), &json!({"id": 7}));
+
+    let copied = output("set.value.original=value", input);
+
+    assert_eq!(copied, json!({"id": 7, "original": {"id": 7}}));
+}
